@@ -9,7 +9,6 @@ use super::cluster::ClusterService;
 use super::configs::ConfigsService;
 use super::doctor::DoctorService;
 use super::events::EventsService;
-use super::gate::connections::Connections;
 use super::gate::protection::Protection;
 use super::gate::service::Gate;
 use super::gate::visitor::Visitor;
@@ -25,6 +24,7 @@ use super::reassignments::ReassignmentsService;
 use super::records::service::RecordsService;
 use super::recovery::RecoveryService;
 use super::router::{AdminRouter, Page, Routes};
+use super::schemas::service::SchemasService;
 use super::stop_check::StopCheck;
 use super::topics::TopicsService;
 use super::transactions::TransactionsService;
@@ -38,6 +38,7 @@ use highwater_config::node::ListenerConfig;
 use highwater_doctor::examiner::Examiner;
 use highwater_platform::network;
 use highwater_platform::stop::stopped;
+use highwater_platform::tls::connections::Connections;
 use highwater_platform::tls::grpc;
 use highwater_proto::{DESCRIPTORS, admin as api};
 use highwater_security::tls::node::NodeTls;
@@ -59,6 +60,8 @@ use tonic_health::server::HealthReporter;
 
 /// How long calls that are under way may take after the stop.
 const GRACE: Duration = Duration::from_secs(2);
+/// Connections of a protected port.
+const CONNECTIONS_MAX: usize = 1_024;
 /// Limits for a connection, which apply before its caller is known.
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
@@ -89,7 +92,7 @@ impl AdminPort {
             io::Error::new(error.kind(), format!("the admin listener cannot bind {}: {error}", listener.bind))
         })?;
         let address = socket.local_addr()?;
-        let connections = Connections::new(protection.is_on());
+        let connections = Connections::new(protection.is_on().then_some(CONNECTIONS_MAX));
         let calls_max = protection.is_on().then_some(CALLS_PER_CONNECTION_MAX);
         let incoming = grpc::incoming(socket, tls.admin_acceptor())?
             .map(move |stream| stream.and_then(|stream| connections.admit(stream.peer(), stream)));
@@ -177,6 +180,7 @@ async fn services(
         .with(api::reassignments_server::ReassignmentsServer::new(ReassignmentsService { parts: shared() }))
         .with(api::groups_server::GroupsServer::new(GroupsService { parts: shared() }))
         .with(api::records_server::RecordsServer::new(RecordsService::new(shared())))
+        .with(api::schemas_server::SchemasServer::new(SchemasService { parts: shared() }))
         .with(api::tier_server::TierServer::new(tier))
         .with(api::traffic_server::TrafficServer::new(TrafficService::start(&parts, stop.clone())))
         .with(api::transactions_server::TransactionsServer::new(TransactionsService { parts: shared() }))

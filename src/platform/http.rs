@@ -4,7 +4,7 @@ use rustls::pki_types::CertificateDer;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
 /// Returns the body at `url`, and blocks meanwhile. Trusts the certificate authorities of the operating system.
 /// Contacts only the named host: it uses no proxy and follows no redirect.
@@ -27,27 +27,13 @@ pub struct ApiCall<'a> {
 
 /// Returns the status and the body of the response. Otherwise works like [`get`].
 pub fn call_api(call: ApiCall<'_>, bytes_max: u64, timeout: Duration) -> io::Result<(u16, Vec<u8>)> {
-    let mut roots = Vec::new();
-    for item in parse_pem(call.ca_pem) {
-        if let PemItem::Certificate(root) = item.map_err(io::Error::other)? {
-            roots.push(root);
-        }
-    }
-    let agent = agent(&roots, timeout);
-    let request = ureq::http::Request::builder().method(call.method).uri(call.url);
-    let request = request.header("Authorization", format!("Bearer {}", call.token));
-    let response = match call.body {
-        Some((kind, content)) => {
-            agent.run(request.header("Content-Type", kind).body(content).map_err(io::Error::other)?)
-        }
-        None => agent.run(request.body(()).map_err(io::Error::other)?),
-    };
-    status_and_body(response, bytes_max)
+    let session = Session(agent(&certificates(call.ca_pem)?, timeout));
+    session.call(call.method, call.url, Some(&format!("Bearer {}", call.token)), call.body, bytes_max)
 }
 
 /// Returns the status and the body of a probe's page. Like a kubelet, it sends no credentials and checks no certificate.
 pub fn probe(url: &str, bytes_max: u64, timeout: Duration) -> io::Result<(u16, Vec<u8>)> {
-    status_and_body(agent_trusting(None, timeout).get(url).call(), bytes_max)
+    status_and_body(agent_with(None, None, timeout).get(url).call(), bytes_max)
 }
 
 /// Posts an encoded form, and returns the status and the body of the response. Works like [`get`], but trusts only
@@ -69,14 +55,70 @@ pub fn post_form(
     status_and_body(request.content_type("application/x-www-form-urlencoded").send(form), bytes_max)
 }
 
-fn agent(roots: &[Certificate<'static>], timeout: Duration) -> ureq::Agent {
-    agent_trusting(Some(roots), timeout)
+/// Connections to one server that stay open between calls. Otherwise works like [`get`].
+pub struct Session(ureq::Agent);
+
+/// The contents of PEM files.
+pub struct SessionTls {
+    /// `None` stands for the certificate authorities of the operating system.
+    pub ca: Option<Vec<u8>>,
+    /// The client's certificates and its key.
+    pub identity: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// With `None`, the agent accepts any certificate.
-fn agent_trusting(roots: Option<&[Certificate<'static>]>, timeout: Duration) -> ureq::Agent {
+impl Session {
+    pub fn new(tls: Option<SessionTls>, timeout: Duration) -> io::Result<Session> {
+        let Some(SessionTls { ca, identity }) = tls else { return Ok(Session(agent(&[], timeout))) };
+        let of_system = || rustls_native_certs::load_native_certs().certs;
+        let of_system = || Ok(of_system().iter().map(|root| Certificate::from_der(root).to_owned()).collect());
+        let roots = ca.as_deref().map_or_else(of_system, certificates)?;
+        let own = identity.map(|(chain, key)| {
+            let key = PrivateKey::from_pem(&key).map_err(io::Error::other)?;
+            io::Result::Ok(ClientCert::new_with_certs(&certificates(&chain)?, key))
+        });
+        Ok(Session(agent_with(Some(&roots), own.transpose()?, timeout)))
+    }
+
+    /// Returns the status and the body of the response. `body` holds the content type and the content.
+    pub fn call(
+        &self,
+        method: &str,
+        url: &str,
+        authorization: Option<&str>,
+        body: Option<(&str, String)>,
+        bytes_max: u64,
+    ) -> io::Result<(u16, Vec<u8>)> {
+        let request = ureq::http::Request::builder().method(method).uri(url);
+        let request = authorization.iter().fold(request, |request, value| request.header("Authorization", *value));
+        let response = match body {
+            Some((kind, content)) => {
+                self.0.run(request.header("Content-Type", kind).body(content).map_err(io::Error::other)?)
+            }
+            None => self.0.run(request.body(()).map_err(io::Error::other)?),
+        };
+        status_and_body(response, bytes_max)
+    }
+}
+
+fn certificates(pem: &[u8]) -> io::Result<Vec<Certificate<'static>>> {
+    let mut found = Vec::new();
+    for item in parse_pem(pem) {
+        if let PemItem::Certificate(certificate) = item.map_err(io::Error::other)? {
+            found.push(certificate);
+        }
+    }
+    Ok(found)
+}
+
+fn agent(roots: &[Certificate<'static>], timeout: Duration) -> ureq::Agent {
+    agent_with(Some(roots), None, timeout)
+}
+
+/// Without `roots`, the agent accepts any certificate.
+fn agent_with(roots: Option<&[Certificate<'static>]>, own: Option<ClientCert>, timeout: Duration) -> ureq::Agent {
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::new_with_certs(roots.unwrap_or_default()))
+        .client_cert(own)
         .disable_verification(roots.is_none())
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .build();

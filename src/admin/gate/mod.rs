@@ -1,7 +1,7 @@
 //! Decides which calls reach the admin services.
 //!
 //! ```text
-//! connections (bounds) ─→ service ─┬→ callers: the role of a token or certificate ←─ tokens (file)
+//! a connection ─────────→ service ─┬→ callers: the role of a token or certificate ←─ tokens (file)
 //! the console ─→ visitor ────↗     ├→ methods: the role that the call needs, and its object
 //!                                  ├→ audit log
 //!                                  └→ router
@@ -9,7 +9,6 @@
 
 mod body;
 mod callers;
-pub(super) mod connections;
 mod console_call;
 pub(super) mod methods;
 pub mod protection;

@@ -6,6 +6,7 @@
 //! ```
 
 pub mod acceptor;
+pub mod connections;
 pub mod connector;
 pub mod crypto;
 pub mod error;

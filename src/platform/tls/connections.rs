@@ -1,11 +1,11 @@
-//! Bounds the connections of a protected admin port.
+//! Bounds the connections of an HTTP port.
 //!
-//! A connection is pending until a call on it shows a role. Pending connections have a deadline, and a new one displaces
-//! the oldest. So idle connections without credentials cannot lock operators out.
+//! A connection is pending until a call on it shows credentials. Pending connections have a deadline, and a new one
+//! displaces the oldest. So idle connections without credentials cannot lock others out.
 
+use super::stream::Peer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use highwater_platform::tls::stream::Peer;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -18,15 +18,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 use tonic::transport::server::Connected;
 
-const CONNECTIONS_MAX: usize = 1_024;
 const PENDING_MAX: usize = 256;
 const PENDING_PER_ADDRESS_MAX: usize = 64;
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The connections of one port. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Connections {
-    is_bounded: bool,
+pub struct Connections {
+    /// `None` bounds nothing.
+    open_max: Option<usize>,
     table: Arc<Mutex<Table>>,
 }
 
@@ -39,18 +39,22 @@ struct Table {
 }
 
 impl Connections {
-    pub(crate) fn new(is_bounded: bool) -> Connections {
-        Connections { is_bounded, table: Arc::default() }
+    pub fn new(open_max: Option<usize>) -> Connections {
+        Connections { open_max, table: Arc::default() }
     }
 
-    pub(crate) fn admit<S>(&self, peer: Peer, stream: S) -> io::Result<BoundedStream<S>> {
+    pub fn open(&self) -> usize {
+        self.table.lock().open
+    }
+
+    pub fn admit<S>(&self, peer: Peer, stream: S) -> io::Result<BoundedStream<S>> {
         let mut table = self.table.lock();
         table.last_id += 1;
         let id = table.last_id;
         let mut state = State::Confirmed;
-        if self.is_bounded {
-            if table.open >= CONNECTIONS_MAX {
-                return Err(io::Error::other("the admin port has too many connections"));
+        if let Some(open_max) = self.open_max {
+            if table.open >= open_max {
+                return Err(io::Error::other("the port has too many connections"));
             }
             let address = peer.address.ip();
             let mut same_address = table.pending.iter().rev().filter(|(_, (other, _))| *other == address);
@@ -71,15 +75,15 @@ impl Connections {
 
 /// The connection of a request, as an extension of that request.
 #[derive(Clone)]
-pub(crate) struct ConnectionInfo {
+pub struct ConnectionInfo {
     pub peer: Peer,
     id: u64,
     table: Arc<Mutex<Table>>,
 }
 
 impl ConnectionInfo {
-    /// Lets the connection stay, because its caller has a role.
-    pub(crate) fn confirm(&self) {
+    /// Lets the connection stay, because its caller is known.
+    pub fn confirm(&self) {
         if let Some((_, confirm)) = self.table.lock().pending.remove(&self.id) {
             let _ = confirm.send(());
         }
@@ -94,7 +98,7 @@ enum State {
 }
 
 /// A stream whose reads and writes fail once it has lost its place.
-pub(crate) struct BoundedStream<S> {
+pub struct BoundedStream<S> {
     stream: S,
     state: State,
     info: ConnectionInfo,
@@ -111,6 +115,12 @@ impl<S: Unpin> BoundedStream<S> {
             State::Closed => Err(io::Error::new(io::ErrorKind::TimedOut, "the caller showed no credentials")),
             State::Pending(_) | State::Confirmed => Ok(Pin::new(&mut self.stream)),
         }
+    }
+}
+
+impl<S> BoundedStream<S> {
+    pub fn info(&self) -> ConnectionInfo {
+        self.info.clone()
     }
 }
 
@@ -153,11 +163,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BoundedStream<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const CONNECTIONS_MAX: usize = 1_024;
     use tokio::io::{AsyncWriteExt, sink};
 
     #[tokio::test]
     async fn new_connections_displace_pending_ones_of_their_own_address_first_and_never_confirmed_ones() {
-        let connections = Connections::new(true);
+        let connections = Connections::new(Some(CONNECTIONS_MAX));
         let open = |host: u8| {
             let peer = Peer { address: ([127, 0, 0, host], 1).into(), certificates: Arc::default() };
             connections.admit(peer, sink()).unwrap()

@@ -1,0 +1,199 @@
+//! A schema as the REST API carries it, and as the image stores it.
+
+use super::contract::{Metadata, RuleSet, or_default};
+use super::error::{ErrorKind, Outcome, RegistryError};
+use aws_lc_rs::digest::{SHA256, digest};
+use highwater_metadata::schemas::edits::CHANGE_BYTES_MAX;
+use highwater_proto::metadata::{SchemaBody, SchemaLink, StoredSchema};
+use highwater_schema::Schema;
+use highwater_schema::source::Format;
+use md5::{Digest, Md5};
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A text with its metadata and rules.
+pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
+/// Leaves space in the command for the subject and the revisions.
+const PACKED_BYTES_MAX: usize = CHANGE_BYTES_MAX - (8 << 10);
+const ZSTD_LEVEL: i32 = 3;
+
+/// The parts of a schema that an id stands for. Each is absent in JSON if it is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Content {
+    #[serde(rename = "schemaType", with = "format_name")]
+    pub format: Format,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
+    pub references: Vec<Reference>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Metadata>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule_set: Option<RuleSet>,
+    #[serde(rename = "schema", deserialize_with = "or_default")]
+    pub text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Reference {
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+/// A schema with its place, as in requests and responses. Each leaves out the parts that do not apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guid: Option<String>,
+    #[serde(flatten)]
+    pub content: Content,
+    #[serde(rename = "ts", skip_serializing_if = "Option::is_none")]
+    pub registered_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<bool>,
+}
+
+impl Entry {
+    /// Returns the subject and the version.
+    pub fn place(&self) -> (String, i32) {
+        (self.subject.clone().unwrap_or_default(), self.version.unwrap_or(0))
+    }
+}
+
+impl Content {
+    /// Tells whether two registries hold the same schema, although each may print it in its own way.
+    pub fn is_like(&self, other: &Content) -> bool {
+        let normalized =
+            |one: &Content| Schema::parse(one.format, &one.text, &[]).and_then(|schema| schema.normalized()).ok();
+        let bare = |one: &Content| String::from_iter(one.text.split_whitespace());
+        let is_same_text =
+            || bare(self) == bare(other) || normalized(self).is_some_and(|text| Some(text) == normalized(other));
+        self.format == other.format && self.references.len() == other.references.len() && is_same_text()
+    }
+
+    /// Returns the MD5 that Confluent's clients compute too.
+    pub fn guid(&self) -> Uuid {
+        let mut contract = Vec::new();
+        if let Some(metadata) = &self.metadata {
+            contract.push(1);
+            metadata.put_hashed(&mut contract);
+        }
+        if let Some(rules) = &self.rule_set {
+            contract.push(1);
+            rules.put_hashed(&mut contract);
+        }
+        guid_of(&self.text, &self.references, &contract)
+    }
+
+    /// Returns the stored form. `parsed` is absent for a copied schema that cannot be read.
+    pub(crate) fn pack(&self, guid: Uuid, parsed: Option<&Schema>) -> Outcome<StoredSchema> {
+        let body =
+            SchemaBody { text: self.text.clone(), metadata: json(&self.metadata), rule_set: json(&self.rule_set) };
+        let body = body.encode_to_vec();
+        check_size(body.len().saturating_sub(16))?;
+        let links = self.references.iter().map(|Reference { name, subject, version }| SchemaLink {
+            name: name.clone(),
+            subject: subject.clone(),
+            version: *version,
+        });
+        let (format, references) = (self.format.name().to_string(), links.collect());
+        let whole = StoredSchema { format, references, body, ..StoredSchema::default() };
+
+        let printed = parsed.map(|parsed| plain_guid(parsed.text(), &self.references));
+        let resolved = parsed.filter(|_| !self.references.is_empty()).and_then(Schema::resolved);
+        let aliases =
+            [Some(plain_guid(&self.text, &self.references)), printed, resolved.map(|text| plain_guid(&text, &[]))];
+        let aliases =
+            std::collections::BTreeSet::from_iter(aliases.into_iter().flatten().filter(|alias| *alias != guid));
+        let packed = StoredSchema {
+            guid: guid.as_bytes().into(),
+            fingerprint: digest(&SHA256, &whole.encode_to_vec()).as_ref()[..16].into(),
+            body_bytes: u32::try_from(whole.body.len()).unwrap_or(u32::MAX),
+            body: zstd::bulk::compress(&whole.body, ZSTD_LEVEL).map_err(RegistryError::invalid_schema)?,
+            aliases: aliases.iter().map(|alias| alias.as_bytes().into()).collect(),
+            ..whole
+        };
+        match packed.encoded_len() {
+            ..=PACKED_BYTES_MAX => Ok(packed),
+            bytes => Err(too_large("compressed schema", bytes, PACKED_BYTES_MAX)),
+        }
+    }
+
+    pub(crate) fn unpack(stored: &StoredSchema) -> Outcome<Content> {
+        let damaged = |reason: &dyn ToString| {
+            RegistryError::invalid_schema(format!("its stored form is damaged: {}", reason.to_string()))
+        };
+        let capacity = (stored.body_bytes as usize).min(2 * BODY_BYTES_MAX);
+        let body = zstd::bulk::decompress(&stored.body, capacity).map_err(|error| damaged(&error))?;
+        let body = SchemaBody::decode(&body[..]).map_err(|error| damaged(&error))?;
+        Ok(Content {
+            format: Format::parse(&stored.format).ok_or_else(|| damaged(&"its format is unknown"))?,
+            references: stored.references.iter().map(Reference::from).collect(),
+            metadata: from_json(&body.metadata).map_err(|error| damaged(&error))?,
+            rule_set: from_json(&body.rule_set).map_err(|error| damaged(&error))?,
+            text: body.text,
+        })
+    }
+}
+
+impl From<&SchemaLink> for Reference {
+    fn from(link: &SchemaLink) -> Reference {
+        Reference { name: link.name.clone(), subject: link.subject.clone(), version: link.version }
+    }
+}
+
+/// Returns the GUID of a text without metadata and rules.
+pub(crate) fn plain_guid(text: &str, references: &[Reference]) -> Uuid {
+    guid_of(text, references, &[])
+}
+
+fn guid_of(text: &str, references: &[Reference], contract: &[u8]) -> Uuid {
+    let mut hash = Md5::new_with_prefix(text);
+    for Reference { name, subject, version } in references {
+        [name.as_bytes(), subject.as_bytes(), &version.to_be_bytes()].iter().for_each(|bytes| hash.update(bytes));
+    }
+    Uuid::from_bytes(hash.chain_update(contract).finalize().into())
+}
+
+pub(crate) fn check_size(bytes: usize) -> Outcome<()> {
+    if bytes > BODY_BYTES_MAX { Err(too_large("schema", bytes, BODY_BYTES_MAX)) } else { Ok(()) }
+}
+
+pub(crate) fn too_large(noun: &str, bytes: usize, max: usize) -> RegistryError {
+    let [bytes, max] = [bytes, max].map(|bytes| highwater_text::amounts::thousands(bytes as u64));
+    ErrorKind::TooLarge.because(format!(
+        "The {noun} has {bytes} bytes, and may have {max}. Split it into schemas that refer to each other."
+    ))
+}
+
+/// Returns the JSON of a value, or the empty text for none.
+pub(crate) fn json<T: Serialize>(value: &Option<T>) -> String {
+    value.as_ref().and_then(|value| serde_json::to_string(value).ok()).unwrap_or_default()
+}
+
+pub(crate) fn from_json<T: serde::de::DeserializeOwned>(text: &str) -> serde_json::Result<Option<T>> {
+    if text.is_empty() { Ok(None) } else { serde_json::from_str(text) }
+}
+
+mod format_name {
+    use highwater_schema::source::Format;
+    use serde::{Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(format: &Format, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(format.name())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Format, D::Error> {
+        let name: String = crate::contract::or_default(from)?;
+        let format = if name.is_empty() { Some(Format::Avro) } else { Format::parse(&name) };
+        format.ok_or_else(|| de::Error::custom("schemaType must be AVRO, PROTOBUF or JSON"))
+    }
+}

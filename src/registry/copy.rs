@@ -1,0 +1,286 @@
+//! Plans the edits that give this registry the schemas of another one, with their ids and versions. Texts stay byte for
+//! byte, even those that cannot be parsed.
+
+use super::content::{Entry, json};
+use super::error::{Outcome, RegistryError};
+use super::names::{self, context_of, is_context};
+use super::settings::{self, Config, Mode};
+use super::view::{Shown, View};
+use highwater_metadata::schemas::state::{ID_DISTANCE, Schemas};
+use highwater_proto::metadata::schema_edit::Kind;
+use highwater_proto::metadata::{PutVersion, SchemaEdit, StoredVersion};
+use highwater_schema::Schema;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The highest id that a copy or a client may bring along. Ids are never used twice, so some must remain above it.
+pub(crate) const COPIED_ID_MAX: i32 = 2_000_000_000;
+/// The most conflicts and warnings that a report words.
+const REMARKS_MAX: usize = 20;
+
+/// The state of another registry, or a part of it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Copied {
+    /// By subject and version. Each has an id.
+    pub versions: BTreeMap<(String, i32), Entry>,
+    /// By subject or context.
+    pub configs: BTreeMap<String, Config>,
+    pub modes: BTreeMap<String, Mode>,
+    pub has_all_settings: bool,
+    /// The highest id that the source may have given out, also in the parts that are not here.
+    pub highest_id: i32,
+    /// The versions that the source has, but that cannot be read, each with the reason.
+    pub unreadable: BTreeMap<(String, i32), String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Adds versions, and marks deleted ones. It takes nothing back.
+    Import,
+    /// Follows the source in everything, but never removes a schema. The source's contexts give their modes only to an
+    /// import, because the last step before a promotion is to make the source read-only.
+    ///
+    /// The number is this registry's revision from before the source was read. If another node has copied since, its
+    /// state of the source may be the newer one.
+    Link(u64),
+}
+
+impl Origin {
+    pub(crate) fn is_link(self) -> bool {
+        self != Origin::Import
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyReport {
+    /// Versions that are added or changed, and those that were here already.
+    pub copied: u64,
+    pub present: u64,
+    pub settings: u64,
+    /// The versions that cannot be copied.
+    pub conflicts: Vec<String>,
+    pub conflict_count: u64,
+    /// Versions and configs that are not copied as the source has them.
+    pub warnings: Vec<String>,
+}
+
+impl Copied {
+    /// Ignores an entry without subject, version or id. Returns whether the version is new here.
+    pub fn add(&mut self, mut entry: Entry) -> bool {
+        let (Some(subject), Some(version), Some(id)) = (entry.subject.take(), entry.version, entry.id) else {
+            return false;
+        };
+        let subject = names::qualified("", &subject);
+        self.highest_id = self.highest_id.max(id);
+        self.versions.insert((subject.clone(), version), Entry { subject: Some(subject), ..entry }).is_none()
+    }
+
+    /// Returns the versions so that each follows those that it refers to, and the earlier ones of its subject.
+    pub fn in_order(&self) -> Vec<&Entry> {
+        let (mut ordered, mut is_placed) = (Vec::new(), BTreeMap::new());
+        let mut pending = Vec::from_iter(self.versions.iter().rev());
+        while let Some((place, entry)) = pending.pop() {
+            match is_placed.insert(place, true) {
+                Some(true) => {}
+                Some(false) => ordered.push(entry),
+                None => {
+                    is_placed.insert(place, false);
+                    let referred = entry.content.references.iter().filter_map(|reference| {
+                        self.versions.get_key_value(&(
+                            names::qualified(context_of(&place.0), &reference.subject),
+                            reference.version,
+                        ))
+                    });
+                    let earlier =
+                        self.versions.range(..place.clone()).next_back().filter(|(earlier, _)| earlier.0 == place.0);
+                    pending.push((place, entry));
+                    pending.extend(referred.chain(earlier).filter(|(needed, _)| !is_placed.contains_key(needed)));
+                }
+            }
+        }
+        ordered
+    }
+
+    /// Moves the default context into another one. The settings for all contexts are dropped.
+    pub fn into_context(self, context: &str) -> Copied {
+        if context.is_empty() {
+            return self;
+        }
+        let renamed = |scope: String| (scope != names::ALL_CONTEXTS).then(|| names::qualified(context, &scope));
+        let mut moved = Copied {
+            configs: self.configs.into_iter().filter_map(|(scope, config)| Some((renamed(scope)?, config))).collect(),
+            modes: self.modes.into_iter().filter_map(|(scope, mode)| Some((renamed(scope)?, mode))).collect(),
+            has_all_settings: self.has_all_settings,
+            highest_id: self.highest_id,
+            ..Copied::default()
+        };
+        for ((subject, _), entry) in self.versions {
+            moved.add(Entry { subject: renamed(subject), ..entry });
+        }
+        moved
+    }
+}
+
+/// Returns the edits, the state after them, and the report.
+pub(crate) fn plan(
+    view: &View,
+    copied: &Copied,
+    origin: Origin,
+) -> Outcome<(Vec<SchemaEdit>, Arc<Schemas>, CopyReport)> {
+    view.check_open()?;
+    if !origin.is_link() {
+        view.check_not_followed()?;
+    }
+    let mut plan = Plan { view: view.clone(), origin, edits: Vec::new(), report: CopyReport::default() };
+    // This comes first, so that no client gets an id that a later edit needs. The source may have removed its newest
+    // schemas, and may give out more ids.
+    match copied.highest_id {
+        highest if highest > COPIED_ID_MAX => plan.conflict(format!("the id {highest}: it is above {COPIED_ID_MAX}")),
+        highest if view.schemas.next_id_min <= highest + ID_DISTANCE && (highest > 0 || origin.is_link()) => {
+            plan.make(Kind::NextIdMin(highest + ID_DISTANCE + 1).into())?;
+        }
+        _ => {}
+    }
+    for ((subject, version), reason) in &copied.unreadable {
+        plan.conflict(format!("version {version} of '{}': {reason}", subject.escape_debug()));
+    }
+    for entry in copied.in_order() {
+        let (subject, version) = entry.place();
+        if let Err(error) = plan.version(&subject, version, entry) {
+            plan.conflict(format!("version {version} of '{}': {error}", subject.escape_debug()));
+        }
+    }
+    if origin.is_link() {
+        plan.mark_vanished(view, copied)?;
+    }
+    plan.settings(copied);
+    Ok((plan.edits, plan.view.schemas, plan.report))
+}
+
+struct Plan {
+    /// Has the edits so far.
+    view: View,
+    origin: Origin,
+    edits: Vec<SchemaEdit>,
+    report: CopyReport,
+}
+
+impl Plan {
+    fn version(&mut self, subject: &str, version: i32, entry: &Entry) -> Outcome<()> {
+        names::check_subject(subject)?;
+        let id = entry
+            .id
+            .filter(|id| *id >= 0 && version > 0)
+            .ok_or_else(|| RegistryError::invalid_schema("its id or version is negative"))?;
+        let (content, is_deleted, is_mirrored) = (&entry.content, entry.deleted == Some(true), self.origin.is_link());
+        let guid = entry.guid.as_ref().and_then(|guid| guid.parse().ok()).unwrap_or_else(|| content.guid());
+        let here = self.view.at(subject, version).filter(|here| (here.id, here.guid) == (id, guid));
+        if here.is_some_and(|here| here.is_deleted == is_deleted || (here.is_deleted && !is_mirrored)) {
+            self.report.present += 1;
+            return Ok(());
+        }
+        let taken = self.view.at(subject, version).filter(|here| here.id != id && !is_mirrored);
+        if taken.is_some() && self.view.uses_in(guid, subject).any(|here| here.id == id) {
+            self.report.present += 1;
+            return Ok(());
+        }
+        // After a failover both registries have added a version with this number. Its records must stay readable.
+        let newest = self.view.versions(subject, Shown::All).next_back().filter(|_| taken.is_some());
+        let (version_there, version) = (version, newest.map_or(version, |newest| newest.version.saturating_add(1)));
+        let is_deleted = is_deleted || taken.is_some();
+        let imports =
+            self.view.imported(context_of(subject), &content.references).and_then(|found| self.view.imports(&found));
+        let parsed = imports.and_then(|imports| Ok(Schema::parse(content.format, &content.text, &imports)?));
+        let stored =
+            StoredVersion { version, id, is_deleted, registered_ms: entry.registered_ms.unwrap_or(0), is_mirrored };
+        let schema = Some(content.pack(guid, parsed.as_ref().ok())?);
+        self.make(
+            Kind::Put(PutVersion { subject: subject.to_string(), version: Some(stored), schema, picks_id: false })
+                .into(),
+        )?;
+        self.report.copied += 1;
+        if taken.is_some() {
+            self.warn(format!(
+                "'{subject}' has its own version {version_there} here, so the source's is kept as the deleted \
+                 version {version}; clients still get it by its id {id}"
+            ));
+        }
+        if let Err(error) = parsed {
+            self.warn(format!("version {version} of '{subject}' is copied, but this cluster cannot read it: {error}"));
+        }
+        Ok(())
+    }
+
+    /// Marks the mirrored versions as deleted that the source no longer has. Their records stay readable.
+    fn mark_vanished(&mut self, before: &View, copied: &Copied) -> Outcome<()> {
+        for found in before.subjects(":*:", Shown::Live).flat_map(|subject| before.versions(subject, Shown::Live)) {
+            let (subject, stored) = (found.subject.to_string(), before.schemas.version(&found.subject, found.version));
+            let Some(stored) = stored.filter(|stored| stored.is_mirrored) else { continue };
+            if !copied.versions.contains_key(&(subject.clone(), found.version)) {
+                let (version, schema) =
+                    (Some(StoredVersion { is_deleted: true, ..*stored }), Some((*found.stored).clone()));
+                self.make(Kind::Put(PutVersion { subject, version, schema, picks_id: false }).into())?;
+                self.report.copied += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn settings(&mut self, copied: &Copied) {
+        let (mut edits, mut kept, is_link) = (Vec::new(), Vec::new(), self.origin.is_link());
+        for (scope, config) in
+            copied.configs.iter().filter(|(scope, config)| self.view.own_config(scope).as_ref() != Some(config))
+        {
+            // A context's config also applies to the subjects that this registry had before.
+            match !is_link && is_context(scope) {
+                true if self.view.config(scope) == *config => {}
+                true if self.view.own_config(scope).is_some() => kept.push(names::context_label(scope)),
+                _ => edits.push((scope.clone(), Some(json(&Some(config))), None)),
+            }
+        }
+        for (scope, mode) in copied.modes.iter().filter(|(scope, _)| !(is_link && is_context(scope))) {
+            let in_force = self.view.own_mode(scope).or(is_context(scope).then_some(Mode::ReadWrite));
+            edits.extend((in_force != Some(*mode)).then(|| (scope.clone(), None, Some(mode.name().to_string()))));
+        }
+        // A link also takes back the settings that the source has removed from its own subjects.
+        let is_theirs =
+            |scope: &String| copied.versions.range((scope.clone(), 0)..=(scope.clone(), i32::MAX)).next().is_some();
+        for (scope, own) in self
+            .view
+            .schemas
+            .settings
+            .iter()
+            .filter(|(scope, _)| is_link && copied.has_all_settings && is_theirs(scope))
+        {
+            let config = (!own.config.is_empty() && !copied.configs.contains_key(scope)).then(String::new);
+            let mode = (!own.mode.is_empty() && !copied.modes.contains_key(scope)).then(String::new);
+            edits.extend((config.is_some() || mode.is_some()).then(|| (scope.clone(), config, mode)));
+        }
+        for context in kept {
+            self.warn(format!("the context '{context}' keeps its config, although the source has another"));
+        }
+        for (scope, config, mode) in edits {
+            let sized =
+                names::check_scope(&scope).and_then(|()| settings::check_size(config.as_deref().unwrap_or_default()));
+            match sized.and_then(|()| self.make(settings::edit(&scope, config, mode))) {
+                Ok(()) => self.report.settings += 1,
+                Err(error) => self.conflict(format!("the settings of '{}': {error}", scope.escape_debug())),
+            }
+        }
+    }
+
+    fn make(&mut self, edit: SchemaEdit) -> Outcome<()> {
+        Arc::make_mut(&mut self.view.schemas).edit(&edit)?;
+        self.edits.push(edit);
+        Ok(())
+    }
+
+    fn warn(&mut self, text: String) {
+        self.report.warnings.extend((self.report.warnings.len() < REMARKS_MAX).then_some(text));
+    }
+
+    fn conflict(&mut self, text: String) {
+        self.report.conflict_count += 1;
+        self.report.conflicts.extend((self.report.conflicts.len() < REMARKS_MAX).then_some(text));
+    }
+}

@@ -1,0 +1,8 @@
+//! The counters of this node's registry, for the metrics.
+
+use std::sync::atomic::AtomicU64;
+
+/// The values of the label `status`, in the order of [`REQUESTS`].
+pub const STATUS_CLASSES: [&str; 3] = ["2xx", "4xx", "5xx"];
+pub static REQUESTS: [AtomicU64; 3] = [const { AtomicU64::new(0) }; 3];
+pub static REFUSED_RECORDS: AtomicU64 = AtomicU64::new(0);

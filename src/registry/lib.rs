@@ -1,0 +1,39 @@
+//! The schema registry: subjects, versions and ids over the image (docs/internals/schema-registry.md).
+//!
+//! ```text
+//! a request ─→ registry ─┬→ view: reads the image ─→ cache ─→ content: a text with its references and contract
+//!                        └→ register, deletion, settings, copy: plan a change from a view ─→ the controller
+//!
+//! a produce ─→ validation ─→ view        a record for people ─→ readable ─→ view
+//! another registry ─→ remote: its REST API │ journal: its topic ─→ copy
+//! ```
+//!
+//! A plan is pure, and names the revisions that it saw. The controller refuses it if one has changed, and `registry`
+//! then plans again. So a version was always compared with its subject as that was when the version was applied.
+//!
+//! `registry_api` serves the REST API over this crate, and `admin` the commands and the console.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod cache;
+mod compatibility;
+pub mod content;
+pub mod contract;
+pub mod copy;
+pub mod counts;
+pub mod deletion;
+pub mod error;
+pub mod journal;
+pub mod messages;
+pub mod names;
+pub mod readable;
+pub mod register;
+mod registry;
+pub mod remote;
+pub mod settings;
+#[cfg(test)]
+mod tests;
+pub mod validation;
+pub mod view;
+
+pub use registry::Registry;

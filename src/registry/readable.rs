@@ -1,0 +1,52 @@
+//! Turns keys and values into JSON for people, and back.
+
+use super::contract::RuleSet;
+use super::error::{ErrorKind, Outcome};
+use super::names::{Version, subject_of};
+use super::view::{Found, Shown, View};
+use highwater_schema::framing::{self, Part};
+
+/// A key or a value that names a known schema.
+pub struct Decoded {
+    pub schema: Found,
+    /// The data as JSON, or the reason why it does not fit the schema.
+    pub json: Result<String, String>,
+}
+
+impl View {
+    /// Returns `None` if the bytes name no known schema. Any bytes that begin with 0 or 1 seem to name one.
+    pub fn decode<'a>(
+        &self,
+        topic: &str,
+        part: Part,
+        bytes: &'a [u8],
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Option<Decoded> {
+        let (id, payload) = framing::split(part, bytes, headers).ok()?;
+        let schema = self.by_id(id, &self.resolve_alias(&subject_of(topic, part))).ok()?;
+        let parsed = self.parsed(&schema).map_err(|error| error.to_string());
+        let json = parsed.and_then(|parsed| parsed.to_json(payload).map_err(|flaw| flaw.to_string()));
+        Some(Decoded { schema, json })
+    }
+
+    /// Encodes JSON with a subject's latest schema, whose id goes in front.
+    pub fn encode(&self, subject: &str, json: &[u8]) -> Outcome<Vec<u8>> {
+        let found = self.version(&self.resolve_alias(subject), Version::Latest, Shown::Live)?;
+        if self.content(&found)?.rule_set.as_ref().is_some_and(RuleSet::changes_records) {
+            return Err(ErrorKind::NotPermitted.because(format!(
+                "the schema of '{subject}' has rules that change records, such as encryption; only a serializer \
+                 runs those"
+            )));
+        }
+        let misfit = |reason: &dyn ToString| {
+            ErrorKind::InvalidSchema.because(format!(
+                "it does not fit version {} of '{subject}': {}",
+                found.version,
+                reason.to_string()
+            ))
+        };
+        let json = str::from_utf8(json).map_err(|_| misfit(&"it is not UTF-8"))?;
+        let payload = self.parsed(&found)?.payload_of(json, None).map_err(|flaw| misfit(&flaw))?;
+        Ok(framing::with_id(found.id, &payload))
+    }
+}

@@ -1,0 +1,247 @@
+//! Looks a schema up in a subject, tests it, or plans its next version.
+
+use super::compatibility;
+use super::content::{Content, Entry, check_size, plain_guid};
+use super::contract::{Layered, Metadata, RuleSet, VERSION_PROPERTY};
+use super::copy::COPIED_ID_MAX;
+use super::error::{ErrorKind, Outcome, RegistryError};
+use super::names::{self, Version, context_of, qualified};
+use super::settings::{Config, Mode};
+use super::view::{Found, Shown, View};
+use highwater_proto::metadata::schema_edit::Kind;
+use highwater_proto::metadata::{DeleteVersions, PutVersion, SchemasChange, StoredVersion};
+use highwater_schema::Schema;
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    pub subject: String,
+    /// Its id and version are those that the client asks for.
+    pub entry: Entry,
+    pub normalizes: bool,
+}
+
+pub enum Registration {
+    Known(Found),
+    New { change: SchemasChange, version: i32, guid: Uuid },
+}
+
+/// The schema of a request, parsed and printed.
+struct Candidate {
+    content: Content,
+    parsed: Schema,
+    config: Config,
+    /// The revisions of the subjects that it imports from.
+    revisions: BTreeMap<String, u64>,
+}
+
+/// Finds the newest version that has the request's schema.
+pub fn lookup(view: &View, request: &Request, shown: Shown) -> Outcome<Found> {
+    view.check_subject(&request.subject, shown)?;
+    let content = candidate(view, request)?.content;
+    let found = find(view, &request.subject, &content, Shown::Live)?;
+    let found = found.map_or_else(|| find(view, &request.subject, &content, shown), |live| Ok(Some(live)))?;
+    found.ok_or_else(|| ErrorKind::NoSchema.because("Schema not found"))
+}
+
+/// Returns the changes that the subject's level forbids, against one version or as a registration would compare.
+pub fn test(view: &View, request: &Request, against: Option<Version>) -> Outcome<Vec<String>> {
+    let only = match against.map(|version| view.version(&request.subject, version, Shown::Live)) {
+        Some(Err(_)) if against == Some(Version::Latest) => None,
+        found => found.transpose()?,
+    };
+    let mut candidate = candidate(view, request)?;
+    if only.is_none() && find(view, &request.subject, &candidate.content, Shown::Live)?.is_some() {
+        return Ok(Vec::new());
+    }
+    check_as_new(&candidate)?;
+    inherit(view, &request.subject, &mut candidate)?;
+    let Candidate { content, parsed, config, .. } = &candidate;
+    compatibility::breaks(view, &request.subject, config, (parsed, content.metadata.as_ref()), only)
+}
+
+pub fn plan(view: &View, request: &Request, now_ms: i64) -> Outcome<Registration> {
+    let (subject, wanted) = (&request.subject, &request.entry);
+    names::check_subject(subject)?;
+    let mut candidate = candidate(view, request)?;
+    let (wanted_id, wanted_version) = (wanted.id.filter(|id| *id > 0), wanted.version.filter(|version| *version > 0));
+    let known = |content: &Content| {
+        let is_wanted = |found: &Found| {
+            wanted_id.is_none_or(|id| id == found.id) && wanted_version.is_none_or(|it| it == found.version)
+        };
+        Ok::<_, RegistryError>(find(view, subject, content, Shown::Live)?.filter(is_wanted))
+    };
+    if let Some(found) = known(&candidate.content)? {
+        return Ok(Registration::Known(found));
+    }
+    let is_import = view.mode(subject) == Mode::Import;
+    if !is_import {
+        let asked = candidate.content.clone();
+        inherit(view, subject, &mut candidate)?;
+        if candidate.content != asked
+            && let Some(found) = known(&candidate.content)?
+        {
+            return Ok(Registration::Known(found));
+        }
+    }
+    view.check_writable(subject)?;
+    let newest = view.versions(subject, Shown::All).next_back().map_or(0, |newest| newest.version);
+    let next = newest
+        .checked_add(1)
+        .ok_or_else(|| ErrorKind::NotPermitted.because("The subject has used up its versions."))?;
+    let version = match (is_import, wanted_id) {
+        (true, Some(id)) if id > COPIED_ID_MAX => {
+            return Err(ErrorKind::NotPermitted.because(format!("An imported id may be {COPIED_ID_MAX} at most.")));
+        }
+        (true, Some(_)) => wanted_version.unwrap_or(next),
+        (false, None) => check_next(view, request, &mut candidate, next).map(|()| next)?,
+        (true, None) => {
+            return Err(ErrorKind::NotPermitted
+                .because(format!("Subject {subject} is in import mode, so a schema needs its id.")));
+        }
+        (false, Some(_)) => {
+            return Err(ErrorKind::NotPermitted
+                .because(format!("Subject {subject} is not in import mode, so the registry chooses the id.")));
+        }
+    };
+
+    let Candidate { content, parsed, mut revisions, .. } = candidate;
+    let guid = content.guid();
+    let stored =
+        StoredVersion { version, id: wanted_id.unwrap_or(0), registered_ms: now_ms, ..StoredVersion::default() };
+    let schema = Some(content.pack(guid, Some(&parsed))?);
+    let mut edits = vec![
+        Kind::Put(PutVersion { subject: subject.clone(), version: Some(stored), schema, picks_id: !is_import }).into(),
+    ];
+    // The new version takes the place of deleted ones with the same schema.
+    let replaced =
+        view.uses_in(guid, subject).filter(|old| !is_import && old.is_deleted && view.referrers(old).next().is_none());
+    let shared_id =
+        view.uses_of_guid(guid).find(|other| context_of(&other.subject) == context_of(subject)).map(|other| other.id);
+    edits.extend(replaced.filter(|old| Some(old.id) == shared_id).map(|old| {
+        Kind::Delete(DeleteVersions { subject: subject.clone(), version: Some(old.version), is_permanent: true }).into()
+    }));
+    revisions.insert(subject.clone(), view.schemas.subject_revision(subject));
+    let settings_revision = Some(view.schemas.settings_revision);
+    Ok(Registration::New {
+        change: SchemasChange { subject_revisions: revisions, settings_revision, revision: None, edits },
+        version,
+        guid,
+    })
+}
+
+/// Checks a schema that is to become version `next`, and writes that number into its metadata if the client asks for
+/// it.
+fn check_next(view: &View, request: &Request, candidate: &mut Candidate, next: i32) -> Outcome<()> {
+    let subject = &request.subject;
+    let in_request =
+        request.entry.content.metadata.as_ref().and_then(|own| own.properties.get(VERSION_PROPERTY)?.parse().ok());
+    let wanted = request.entry.version.filter(|version| *version != 0).or(in_request);
+    if let Some(wanted) = wanted.filter(|wanted| *wanted > 0 && *wanted != next) {
+        return Err(RegistryError::invalid_schema(format!("it asks for version {wanted}, but the next one is {next}")));
+    }
+    let metadata = &mut candidate.content.metadata;
+    if wanted.is_some()
+        || metadata.as_ref().is_some_and(|inherited| inherited.properties.contains_key(VERSION_PROPERTY))
+    {
+        metadata.get_or_insert_default().properties.insert(VERSION_PROPERTY.into(), next.to_string());
+    }
+    check_as_new(candidate)?;
+    let Candidate { content, parsed, config, .. } = &*candidate;
+    for reference in &content.references {
+        let target = qualified(context_of(subject), &reference.subject);
+        if view.at(&target, reference.version).is_some_and(|found| found.is_deleted) {
+            return Err(RegistryError::invalid_schema(format!(
+                "it refers to version {} of '{target}', which is deleted",
+                reference.version
+            )));
+        }
+    }
+    match &compatibility::breaks(view, subject, config, (parsed, content.metadata.as_ref()), None)?[..] {
+        [] => Ok(()),
+        breaks => Err(ErrorKind::Incompatible.because(format!(
+            "Schema being registered is incompatible with an earlier schema for subject \"{subject}\": {}",
+            breaks.join("; ")
+        ))),
+    }
+}
+
+fn check_as_new(candidate: &Candidate) -> Outcome<()> {
+    candidate.content.rule_set.iter().try_for_each(RuleSet::check)?;
+    if candidate.config.validate_new_schemas == Some(false) { Ok(()) } else { Ok(candidate.parsed.check_as_new()?) }
+}
+
+/// A request without a text keeps that of the latest version, and changes only its metadata or rules.
+fn candidate(view: &View, request: &Request) -> Outcome<Candidate> {
+    let (subject, mut content) = (&request.subject, request.entry.content.clone());
+    check_size(content.text.len())?;
+    if content.text.trim().is_empty() {
+        let has_contract = content.metadata.is_some() || content.rule_set.is_some();
+        let latest = view.version(subject, Version::Latest, Shown::Live).ok().filter(|_| has_contract);
+        let latest = view.content(&latest.ok_or_else(|| RegistryError::invalid_schema("it is empty"))?)?;
+        content = Content { metadata: content.metadata, rule_set: content.rule_set, ..Content::clone(&latest) };
+    }
+    let context = context_of(subject);
+    for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
+        let latest = view.version(&qualified(context, &reference.subject), Version::Latest, Shown::Live);
+        reference.version = latest.map_or(-1, |latest| latest.version);
+    }
+    let config = view.config(subject);
+    let normalizes = request.normalizes || config.normalize == Some(true);
+    let imported = view.imported(context, &content.references)?;
+    let imports = view.imports(&imported)?;
+    let mut parsed = Schema::parse(content.format, &content.text, &imports)?;
+    if normalizes {
+        parsed = Schema::parse(content.format, &parsed.normalized()?, &imports)?;
+        content.references.sort();
+        content.references.dedup();
+    }
+    content.text = parsed.text().to_string();
+    let targets = content.references.iter().map(|reference| qualified(context, &reference.subject));
+    let revisions = targets.map(|target| (target.clone(), view.schemas.subject_revision(&target))).collect();
+    Ok(Candidate { content, parsed, config, revisions })
+}
+
+/// Gives a schema the metadata and rules of the latest version unless it has its own, and then those of the config.
+fn inherit(view: &View, subject: &str, Candidate { content, config, .. }: &mut Candidate) -> Outcome<()> {
+    let latest = view.versions(subject, Shown::Live).next_back().map(|latest| view.content(&latest)).transpose()?;
+    let metadata = content.metadata.as_ref().or(latest.as_ref().and_then(|latest| latest.metadata.as_ref()));
+    let rules = content.rule_set.as_ref().or(latest.as_ref().and_then(|latest| latest.rule_set.as_ref()));
+    let metadata = Metadata::merged([config.default_metadata.as_ref(), metadata, config.override_metadata.as_ref()]);
+    let rules = RuleSet::merged([config.default_rule_set.as_ref(), rules, config.override_rule_set.as_ref()]);
+    (content.metadata, content.rule_set) = (metadata, rules);
+    Ok(())
+}
+
+/// Finds the newest version with this text and these references. Metadata and rules count only if `wanted` has them.
+fn find(view: &View, subject: &str, wanted: &Content, shown: Shown) -> Outcome<Option<Found>> {
+    let guids = view.schemas.with_aliases(plain_guid(&wanted.text, &wanted.references));
+    let mut alike =
+        Vec::from_iter(guids.flat_map(|guid| view.uses_in(guid, subject)).filter(|found| shown.has(found.is_deleted)));
+    alike.sort_by_key(|found| std::cmp::Reverse(found.version));
+    for found in alike {
+        let stored = view.content(&found)?;
+        let has_contract =
+            wanted.metadata.as_ref().is_none_or(|metadata| is_same(metadata, stored.metadata.as_ref(), found.version))
+                && wanted.rule_set.as_ref().is_none_or(|rules| *rules == stored.rule_set.clone().unwrap_or_default());
+        // An MD5 alone proves nothing, because two texts can be made to share one.
+        let has_text = || {
+            let is_printed =
+                |parsed: &Schema| parsed.text() == wanted.text || parsed.resolved().as_ref() == Some(&wanted.text);
+            stored.text == wanted.text || view.parsed(&found).is_ok_and(|parsed| is_printed(&parsed))
+        };
+        if stored.format == wanted.format && has_contract && has_text() {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// The number of the version counts only if the request names one.
+fn is_same(wanted: &Metadata, stored: Option<&Metadata>, version: i32) -> bool {
+    let (mut wanted, mut stored) = (wanted.clone(), stored.cloned().unwrap_or_default());
+    stored.properties.remove(VERSION_PROPERTY);
+    let named = wanted.properties.remove(VERSION_PROPERTY).and_then(|text| text.parse::<i32>().ok());
+    wanted == stored && named.is_none_or(|named| named <= 0 || named == version)
+}

@@ -1,0 +1,31 @@
+use super::content::{Content, Entry, Reference};
+use super::copy::Copied;
+
+fn entry(subject: &str, version: i32, referred: &[&str]) -> Entry {
+    let reference = |subject: &&str| Reference { name: "n".into(), subject: subject.to_string(), version: 1 };
+    let content = Content { references: referred.iter().map(reference).collect(), ..Content::default() };
+    Entry { subject: Some(subject.into()), version: Some(version), id: Some(1), content, ..Entry::default() }
+}
+
+#[test]
+fn a_copy_puts_each_version_behind_those_that_it_needs_and_survives_a_circle() {
+    let mut copied = Copied::default();
+    for one in [
+        entry("a", 1, &["b"]),
+        entry("a", 2, &[]),
+        entry("b", 1, &["c", "lost"]),
+        entry("c", 1, &[]),
+        entry("x", 1, &["y"]),
+        entry("y", 1, &["x"]),
+    ] {
+        copied.add(one);
+    }
+    let order = Vec::from_iter(copied.in_order().iter().map(|one| format!("{}{}", one.place().0, one.place().1)));
+    assert_eq!(order, ["c1", "b1", "a1", "a2", "y1", "x1"]);
+}
+
+#[test]
+fn the_guid_of_a_plain_schema_is_the_md5_of_its_text() {
+    let content = Content { text: r#""string""#.into(), ..Content::default() };
+    assert_eq!(content.guid().simple().to_string(), "095d71cf12556b9d5e330ad575b3df5d");
+}
