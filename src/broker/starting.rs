@@ -45,6 +45,8 @@ use highwater_mirror::engine::Engine;
 use highwater_mirror::sync::context::SyncContext;
 use highwater_mirror::sync::copier::Copier;
 use highwater_platform::{clock, network, threads};
+use highwater_registry::Registry;
+use highwater_registry_api::server::{self as registry_api, ListenerParts};
 use highwater_replica::canary::report::Canary;
 use highwater_replica::config::ReplicaConfig;
 use highwater_replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
@@ -73,7 +75,7 @@ impl StartedParts {
     pub(crate) async fn start(&mut self) -> Result<(), BrokerError> {
         // Check addresses and ports before anything is written, so that a mistake in them does not cost a registration.
         let registration = registration::registration(&self.config, &self.folder)?;
-        let logins = Logins::open(&self.config).await.map_err(BrokerError::Logins)?;
+        let logins = Arc::new(Logins::open(&self.config).await.map_err(BrokerError::Logins)?);
         self.probe_ports().await?;
 
         self.health.starting("opening the metadata log");
@@ -111,6 +113,8 @@ impl StartedParts {
         let (local_shares, local_transactions) = (self.replicas.shares.clone(), LocalTransactions::default());
         let mirrors = Engine::new(self.config.clone(), node.quorum.clone(), local_partitions.clone(), channel.clone());
         let client_metrics = Arc::new(Collector::new(&self.config.kafka));
+        let leadership = LeadershipProof::new(self.config.node_id, node.quorum.clone(), channel.clone());
+        let registry = Registry::new(self.config.clone(), node.quorum.clone(), channel.clone(), leadership.clone());
         let other_nodes = share_leaders.clone();
         let admin_address_of = admin_address_lookup(&node.quorum);
         let parts = AdminParts {
@@ -123,7 +127,8 @@ impl StartedParts {
             bucket_keeper,
             client_metrics: client_metrics.clone(),
             groups: local_groups.clone(),
-            mirror_copier: self.start_mirror_copier(&mirrors, &node.quorum, channel.clone(), local_groups.clone()),
+            mirror_copier: self.start_mirror_copier(&mirrors, &node.quorum, channel.clone(), &local_groups, &registry),
+            registry: registry.clone(),
             shares: local_shares.clone(),
             transactions: local_transactions.clone(),
             quorum: node.quorum.clone(),
@@ -161,7 +166,6 @@ impl StartedParts {
         });
         // This cannot fail, because a node starts only once.
         let _ = local_groups.set(groups.clone());
-        let leadership = LeadershipProof::new(self.config.node_id, node.quorum.clone(), channel.clone());
         let transactions = transactions::Coordinator::start(transactions::CoordinatorParts {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
@@ -199,6 +203,7 @@ impl StartedParts {
             hanging,
             leadership,
             logins,
+            registry,
             client_metrics,
             state: KafkaState::new(&self.config),
         });
@@ -226,6 +231,7 @@ impl StartedParts {
         declared_topics::start(&self.config, &node.quorum, channel, &self.health, self.ports_stop.subscribe()).await;
         let overrides = services.state.host_overrides.clone();
         overrides.start(node.quorum.clone(), self.config.clone(), self.ports_stop.subscribe()).await;
+        self.open_schema_port(&services).await?;
         self.open_client_ports(services, node).await?;
         self.health.ready();
         Ok(())
@@ -236,10 +242,12 @@ impl StartedParts {
         engine: &Engine,
         quorum: &Quorum,
         controller: Arc<dyn ControllerChannel>,
-        groups: LocalGroups,
+        groups: &LocalGroups,
+        registry: &Registry,
     ) -> Copier {
+        let (groups, registry) = (groups.clone(), registry.clone());
         let groups = Arc::new(CoordinatedGroups { node: self.config.node_id, quorum: quorum.clone(), groups });
-        let context = SyncContext { config: self.config.clone(), quorum: quorum.clone(), controller, groups };
+        let context = SyncContext { config: self.config.clone(), quorum: quorum.clone(), controller, groups, registry };
         Copier::start(context, engine.clone(), self.ports_stop.subscribe())
     }
 
@@ -248,7 +256,7 @@ impl StartedParts {
         if !self.config.is_broker {
             return Ok(());
         }
-        for listener in self.config.kafka_listeners.iter().chain([&self.config.replica_listener]) {
+        for listener in self.config.client_listeners().chain([&self.config.replica_listener]) {
             network::listen(&listener.bind).await.map_err(|source| port_error(listener, source))?;
         }
         Ok(())
@@ -424,6 +432,19 @@ impl StartedParts {
     async fn open_replica_port(&mut self, services: Arc<Services>) -> Result<(), BrokerError> {
         let (listener, stop) = (self.config.replica_listener.clone(), self.ports_stop.subscribe());
         let serving = kafka::serve(services, self.tls.clone(), listener.clone(), true, stop).await;
+        self.keep_port(&listener, serving)
+    }
+
+    async fn open_schema_port(&mut self, services: &Services) -> Result<(), BrokerError> {
+        let Some(listener) = self.config.schema_listener.clone() else { return Ok(()) };
+        let parts = ListenerParts {
+            config: self.config.clone(),
+            registry: services.registry.clone(),
+            tls: self.tls.clone(),
+            logins: services.logins.clone(),
+            audit: services.audit.clone(),
+        };
+        let serving = registry_api::serve(parts, listener.clone(), self.ports_stop.subscribe()).await;
         self.keep_port(&listener, serving)
     }
 

@@ -34,6 +34,8 @@ pub static GROUP_NAME_BYTES: Limit = Limit::new("highwater.group.name.max.bytes"
 pub static GROUP_PATTERN_BYTES: Limit = Limit::new("highwater.group.pattern.max.bytes");
 pub static GROUP_PATTERNS: Limit = Limit::new("highwater.group.patterns.max");
 pub static GROUPS: Limit = Limit::new("highwater.groups.per.partition.max");
+pub static SCHEMA_BYTES: Limit = Limit::new("highwater.schemas.max.bytes");
+pub static SCHEMA_CONNECTIONS: Limit = Limit::new("highwater.schemas.connections.max");
 
 static ALL: &[&Limit] = &[
     &CLIENT_METRICS_BYTES,
@@ -56,6 +58,8 @@ static ALL: &[&Limit] = &[
     &GROUP_PATTERN_BYTES,
     &GROUP_PATTERNS,
     &GROUPS,
+    &SCHEMA_BYTES,
+    &SCHEMA_CONNECTIONS,
 ];
 
 pub static ACLS: Limit = Limit::fixed("acls");

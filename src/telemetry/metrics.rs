@@ -64,6 +64,17 @@ metrics! {
         "Connections that the listener has accepted. A high rate shows clients that keep reconnecting.")
         .of(&["listener"]);
 
+    ["schemas"]
+    SCHEMA_SUBJECTS = gauge("highwater_schema_subjects", "subjects",
+        "Subjects in the cluster's schema registry, deleted ones included. Absent without a quorum.");
+    SCHEMA_VERSIONS = gauge("highwater_schema_versions", "versions", "Versions of those subjects.");
+    SCHEMA_BYTES = gauge("highwater_schema_bytes", "bytes",
+        "Stored size of all schemas, which `highwater.schemas.max.bytes` limits.");
+    SCHEMA_REQUESTS = counter("highwater_schema_requests_total", "requests",
+        "Requests on this node's schema listener, by the class of their status.").by("status", &["2xx", "4xx", "5xx"]);
+    SCHEMA_REFUSED_RECORDS = counter("highwater_schema_refused_records_total", "records",
+        "Records that this node refused because they do not fit their topic's schemas. At most 100 count in a batch.");
+
     ["requests"]
     REQUESTS = counter("highwater_requests_total", "requests",
         "Requests that have ended, including those whose client disconnected first.").of(&["api"]);

@@ -29,6 +29,7 @@ pub(crate) const RESOURCE_TYPES: Names<ResourceType> = Names(&[
     (ResourceType::TransactionalId, "transactional-id"),
     (ResourceType::DelegationToken, "delegation-token"),
     (ResourceType::User, "user"),
+    (ResourceType::Subject, "subject"),
 ]);
 
 impl<T: Copy + PartialEq> Names<T> {

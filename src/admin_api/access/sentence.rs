@@ -80,6 +80,12 @@ pub fn check_effect(acl @ Acl { pattern, entry }: &Acl) -> Result<(), String> {
             "no topic has * or a comma in its name; name one topic, or say 'topics starting with PREFIX'".into()
         );
     }
+    let topic = ["-key", "-value"].iter().find_map(|ending| pattern.name.strip_suffix(ending));
+    if let Some(topic) =
+        topic.filter(|_| pattern.resource_type == ResourceType::Subject && pattern.pattern_type == PatternType::Literal)
+    {
+        return Err(format!("this subject follows the ACLs of its topic; say 'topic {}'", quote(topic)));
+    }
     if entry.principal.kind != Principal::USER {
         return Err(format!("only principals of the type User log in; did you mean User:{}?", entry.principal));
     }

@@ -117,7 +117,7 @@ fn ports(config: &NodeConfig) -> impl Iterator<Item = (&ListenerConfig, &'static
         BetweenNodes::Accept | BetweenNodes::Use => "PLAINTEXT or SSL",
         BetweenNodes::Require => "SSL",
     };
-    let of_broker = config.kafka_listeners.iter().map(|one| (one, one.protocol.name()));
+    let of_broker = config.client_listeners().map(|one| (one, one.protocol.name()));
     let of_broker = of_broker.chain([(&config.replica_listener, between_nodes)]).filter(|_| config.is_broker);
     of_broker.chain([
         (&config.cluster_listener, between_nodes),

@@ -17,6 +17,8 @@ pub enum Resource<'a> {
     DelegationToken(&'a str),
     /// The owner of delegation tokens, such as `User:alice`.
     User(&'a str),
+    /// A subject of the schema registry that belongs to no topic.
+    Subject(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -28,6 +30,7 @@ impl<'a> Resource<'a> {
             Resource::TransactionalId(name) => (ResourceType::TransactionalId, name),
             Resource::DelegationToken(name) => (ResourceType::DelegationToken, name),
             Resource::User(name) => (ResourceType::User, name),
+            Resource::Subject(name) => (ResourceType::Subject, name),
         }
     }
 }
@@ -44,5 +47,6 @@ pub fn operations_of(resource_type: ResourceType) -> &'static [Operation] {
         ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
         ResourceType::DelegationToken => &[Describe],
         ResourceType::User => &[CreateTokens, DescribeTokens],
+        ResourceType::Subject => &[Read, Write, Delete, Describe, AlterConfigs],
     }
 }

@@ -52,7 +52,7 @@ impl Logins {
         first_users.retain(|(name, _)| !config.initial_users.contains_key(name));
         let derive = |(name, password): (&String, &Secret)| (name.clone(), keys::for_all_mechanisms(password.text()));
         first_users.extend(config.initial_users.iter().map(derive));
-        let listeners = || config.kafka_listeners.iter();
+        let listeners = || config.client_listeners();
         let cores = highwater_platform::process::cores();
         Ok(Logins {
             mechanisms,
@@ -95,7 +95,7 @@ impl Logins {
 /// Checks the mechanisms and the users of the configuration. Returns the mechanisms of all listeners.
 pub fn check(config: &NodeConfig) -> Result<Vec<Mechanism>, ConfigError> {
     let mut all = Vec::new();
-    for listener in config.kafka_listeners.iter().filter(|listener| config.is_broker && listener.protocol.has_sasl()) {
+    for listener in config.client_listeners().filter(|listener| config.is_broker && listener.protocol.has_sasl()) {
         all.extend(parse_mechanisms(listener.sasl_mechanisms.as_deref().unwrap_or(config.kafka.text(MECHANISMS)))?);
     }
     for name in config.kafka_listeners.iter().flat_map(|one| one.plain_users.keys()).chain(config.initial_users.keys())

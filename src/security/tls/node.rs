@@ -51,7 +51,10 @@ impl NodeTls {
                 crl: tls.crl.clone(),
                 algorithms: algorithms.clone(),
                 client_auth: listener.client_auth,
-                advertised: vec![listener.advertised.clone()],
+                advertised: Some(listener.advertised.clone())
+                    .filter(|address| !address.is_empty())
+                    .into_iter()
+                    .collect(),
                 purpose,
             };
             listener.protocol.has_tls().then(|| WatchedCredentials::load(settings))
@@ -67,7 +70,7 @@ impl NodeTls {
             advertised: node_ports.map(|listener| listener.advertised.clone()).collect(),
             purpose: Purpose::Nodes { names: tls.node_names.clone() },
         };
-        let listeners = config.kafka_listeners.iter().filter(|_| config.is_broker);
+        let listeners = config.client_listeners().filter(|_| config.is_broker);
         Ok(NodeTls {
             config: tls.clone(),
             rules: MappingRules::parse(config.kafka.text(MAPPING_RULES))?,
@@ -87,6 +90,13 @@ impl NodeTls {
         let credentials = self.listeners.iter().find(|credentials| credentials.settings.name == listener);
         let plaintext = Plaintext::Refused { advice: "set the client's security.protocol to SSL or SASL_SSL" };
         self.acceptor(listener, credentials, plaintext, None, move |credentials| configs.server(credentials))
+    }
+
+    /// Returns the acceptor of the schema listener with this name.
+    pub fn schema_acceptor(&self, listener: &str) -> Acceptor {
+        let credentials = self.listeners.iter().find(|credentials| credentials.settings.name == listener);
+        let plaintext = Plaintext::Refused { advice: "begin the registry's URL with https://" };
+        self.acceptor(listener, credentials, plaintext, None, |credentials| credentials.server.clone())
     }
 
     /// Returns the acceptor of the admin port. If that has a CA of its own, `tls.ca` admits only nodes there.
@@ -244,6 +254,15 @@ pub fn warn_of_open_ports(config: &NodeConfig) {
             replica = config.replica_listener.bind,
             "the ports for other nodes are open: anybody who reaches them can read and change all data without a \
              login; bring tls.between_nodes to require, as docs/operate/secure.md describes"
+        );
+    }
+    if let Some(open) = config.schema_listener.as_ref().filter(|one| !authenticates(one) && !config.kafka.has_acls())
+        && is_guarded
+    {
+        logging::warn!(
+            address = open.bind,
+            "the schema listener is open: anybody who reaches it can change and delete schemas; set \
+             schema_listener.protocol = SASL_SSL"
         );
     }
     for listener in &config.kafka_listeners {

@@ -1,0 +1,21 @@
+//! The schema listener: the REST API that Confluent's clients speak.
+//!
+//! ```text
+//! server: a connection ─→ login: its principal ─→ route: the path ─→ handler ─┬→ subjects ─┐
+//!                                                                             ├→ schemas ──┼→ access ─→ registry
+//!         response ←─ audit ←─────────────────────────────────────────────────┴→ settings ─┘
+//! ```
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
+mod access;
+mod audit;
+mod call;
+mod handler;
+mod login;
+mod response;
+mod route;
+mod schemas;
+pub mod server;
+mod settings;
+mod subjects;

@@ -1,0 +1,87 @@
+//! The routes below `/schemas`.
+
+use super::call::Call;
+use super::response::body;
+use super::route::SchemaPart;
+use highwater_registry::error::{ErrorKind, Outcome};
+use highwater_registry::names::{Version, context_label, context_of, is_context};
+use highwater_registry::view::{Found, Shown, View};
+use highwater_schema::framing::SchemaId;
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// A larger schema is unpacked and printed on a blocking thread.
+const AT_ONCE_BYTES_MAX: usize = 32 << 10;
+const LISTED_MAX: usize = 1_000;
+const LISTED_BYTES_MAX: usize = 32 << 20;
+
+pub(crate) fn is_lasting(part: SchemaPart) -> bool {
+    matches!(part, SchemaPart::Whole | SchemaPart::Text)
+}
+
+/// Serves the usual lookup by id on the serving thread. Returns `None` if it needs more work, or would fail.
+pub(crate) fn at_once(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Option<Vec<u8>> {
+    let found = find_certainly(view, call, id).filter(|_| is_lasting(part) && call.all("format").next().is_none())?;
+    (found.bytes() <= AT_ONCE_BYTES_MAX && call.access.lists(&found.subject))
+        .then(|| schema(view, call, &found, part).ok())?
+}
+
+/// Returns `None` also if the request names a subject that lacks the id. The subject of that name in another context
+/// may just have got it for another schema.
+pub(crate) fn find_certainly(view: &View, call: &Call, id: SchemaId) -> Option<Found> {
+    let scope = scope(view, call);
+    view.by_id(id, &scope).ok().filter(|found| is_context(&scope) || *found.subject == *scope)
+}
+
+pub(crate) fn by_id(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Outcome<Vec<u8>> {
+    let first = view.by_id(id, &scope(view, call))?;
+    let uses: Vec<Found> = match id {
+        SchemaId::Number(number) => view.uses_of_id(context_of(&first.subject), number).collect(),
+        SchemaId::Guid(guid) => view.uses_of_guid(guid).collect(),
+    };
+    let readable = [&first].into_iter().chain(&uses).find(|found| call.access.reads(view, found));
+    let denial = || {
+        ErrorKind::Denied.because(format!(
+            "The user is denied schema {id}. It needs an ACL for Describe on a topic or a subject that has it."
+        ))
+    };
+    let readable = readable.ok_or_else(denial)?;
+    let listed = uses.iter().filter(|found| call.access.lists(&found.subject));
+    let shown = listed.clone().filter(|found| call.shown().has(found.is_deleted));
+    Ok(match part {
+        SchemaPart::Whole | SchemaPart::Text => schema(view, call, readable, part)?,
+        SchemaPart::Subjects => {
+            body(Vec::from_iter(call.page(BTreeSet::from_iter(shown.map(|found| &*found.subject)))))
+        }
+        SchemaPart::Versions => body(Vec::from_iter(
+            call.page(shown).map(|found| json!({ "subject": &*found.subject, "version": found.version })),
+        )),
+        SchemaPart::Ids => {
+            let ids = BTreeSet::from_iter(listed.map(|found| (context_label(context_of(&found.subject)), found.id)));
+            body(Vec::from_iter(call.page(ids).map(|(context, id)| json!({ "context": context, "id": id }))))
+        }
+    })
+}
+
+pub(crate) fn list(view: &View, call: &Call) -> Outcome<Vec<u8>> {
+    let (prefix, shown, only_latest) =
+        (call.prefix(), if call.flag("deleted") { Shown::All } else { Shown::Live }, call.flag("latestOnly"));
+    let versions = view.subjects(&prefix, shown).filter(|subject| call.access.lists(subject)).flat_map(|subject| {
+        let latest = only_latest.then(|| view.version(subject, Version::Latest, shown).ok()).flatten();
+        latest.into_iter().chain((!only_latest).then(|| view.versions(subject, shown)).into_iter().flatten())
+    });
+    let page = Vec::from_iter(call.page(versions).take(LISTED_MAX));
+    if page.iter().map(Found::bytes).sum::<usize>() > LISTED_BYTES_MAX {
+        return Err(ErrorKind::TooLarge.because("These schemas are too large for one response. Give a lower limit."));
+    }
+    Ok(body(page.iter().map(|found| call.entry(view, found)).collect::<Outcome<Vec<_>>>()?))
+}
+
+fn scope(view: &View, call: &Call) -> String {
+    view.resolve_alias(&call.scope("subject"))
+}
+
+fn schema(view: &View, call: &Call, found: &Found, part: SchemaPart) -> Outcome<Vec<u8>> {
+    let entry = call.entry(view, found)?;
+    Ok(if part == SchemaPart::Text { entry.content.text.into() } else { body(entry) })
+}

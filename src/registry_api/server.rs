@@ -1,0 +1,207 @@
+//! Accepts connections, and takes each request through its login, its handler and the audit log.
+
+use super::access::Access;
+use super::audit::{self, Audited};
+use super::call::Call;
+use super::login::Doorman;
+use super::response::{self, Failure, Reply};
+use super::{handler, route};
+use bytes::Bytes;
+use futures::StreamExt;
+use highwater_config::node::{ListenerConfig, NodeConfig};
+use highwater_config::schemas::CONNECTIONS_MAX;
+use highwater_platform::network;
+use highwater_platform::stop::stopped;
+use highwater_platform::tls::connections::{ConnectionInfo, Connections};
+use highwater_platform::tls::grpc;
+use highwater_registry::{Registry, counts};
+use highwater_security::acl::authorizer::Authorizer;
+use highwater_security::acl::denials;
+use highwater_security::acl::settings::AclSettings;
+use highwater_security::audit::log::AuditLog;
+use highwater_security::sasl::logins::Logins;
+use highwater_security::tls::node::NodeTls;
+use highwater_telemetry::limits;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Body, Incoming};
+use hyper::server::conn::http1;
+use hyper::{Method, Request, StatusCode, header};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
+
+/// A connection is closed if the head of its next request takes longer.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The request line and the headers, which are read before the caller is known.
+const HEAD_BYTES_MAX: usize = 32 << 10;
+/// A schema of 1 MiB takes more as a string of JSON.
+const BODY_BYTES_MAX: u32 = 4 << 20;
+const ALL_BODIES_BYTES_MAX: usize = 64 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The parts of the node that the listener uses.
+pub struct ListenerParts {
+    pub config: Arc<NodeConfig>,
+    pub registry: Registry,
+    pub tls: Arc<NodeTls>,
+    pub logins: Arc<Logins>,
+    pub audit: Option<AuditLog>,
+}
+
+struct Server {
+    registry: Registry,
+    doorman: Doorman,
+    authorizer: Option<Authorizer>,
+    audit: Option<AuditLog>,
+    body_bytes: Arc<Semaphore>,
+}
+
+/// Binds the port, and serves on it until `stop` turns true.
+pub async fn serve(
+    parts: ListenerParts,
+    listener: ListenerConfig,
+    mut stop: watch::Receiver<bool>,
+) -> io::Result<(SocketAddr, JoinHandle<()>)> {
+    let ListenerParts { config, registry, tls, logins, audit } = parts;
+    let socket = network::listen(&listener.bind).await?;
+    let (address, open_max) = (socket.local_addr()?, config.kafka.get(CONNECTIONS_MAX));
+    let mut incoming = grpc::incoming(socket, tls.schema_acceptor(&listener.name))?;
+    let (connections, needs_login) = (Connections::new(Some(open_max)), listener.protocol.has_sasl());
+    let server = Arc::new(Server {
+        registry,
+        authorizer: AclSettings::of(&config).map(Authorizer::new),
+        doorman: Doorman { config, listener, tls, logins, known: Default::default() },
+        audit,
+        body_bytes: Arc::new(Semaphore::new(ALL_BODIES_BYTES_MAX)),
+    });
+    let task = tokio::spawn(async move {
+        // Dropping this set closes the connections.
+        let mut open = JoinSet::new();
+        loop {
+            let stream = tokio::select! {
+                () = stopped(&mut stop) => return,
+                Some(_) = open.join_next() => continue,
+                Some(Ok(stream)) = incoming.next() => stream,
+            };
+            let peer = stream.peer();
+            let Ok(stream) = connections.admit(peer.clone(), stream) else {
+                limits::SCHEMA_CONNECTIONS
+                    .note_refusal(format!("the schema listener has refused a connection from {}", peer.address));
+                continue;
+            };
+            limits::SCHEMA_CONNECTIONS.note_usage(connections.open(), open_max);
+            let (server, connection) = (server.clone(), stream.info());
+            if !needs_login {
+                connection.confirm();
+            }
+            let service =
+                hyper::service::service_fn(move |request| server.clone().respond(connection.clone(), request));
+            let mut http = http1::Builder::new();
+            http.timer(TokioTimer::new())
+                .header_read_timeout(IDLE_TIMEOUT)
+                .max_buf_size(HEAD_BYTES_MAX)
+                .auto_date_header(false);
+            open.spawn(http.serve_connection(TokioIo::new(stream), service));
+        }
+    });
+    Ok((address, task))
+}
+
+impl Server {
+    async fn respond(
+        self: Arc<Self>,
+        connection: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Result<hyper::Response<http_body_util::Full<Bytes>>, Infallible> {
+        let accepted = request.headers().get(header::ACCEPT).and_then(|value| value.to_str().ok());
+        let accepts_own_type =
+            accepted.is_none_or(|types| types.contains("schemaregistry") || !types.contains("application/json"));
+        let response = response::of(self.reply(&connection, request).await, accepts_own_type);
+        let class = [200, 400, 500].iter().rposition(|first| response.status().as_u16() >= *first);
+        counts::REQUESTS[class.unwrap_or(0)].fetch_add(1, Ordering::Relaxed);
+        Ok(response)
+    }
+
+    async fn reply(self: Arc<Self>, connection: &ConnectionInfo, request: Request<Incoming>) -> Reply {
+        let ((head, body), image, from) = (request.into_parts(), self.registry.view().image, connection.peer.address);
+        // Any web site can make a browser post to an open port. Browsers name the site in `Origin`.
+        if head.method != Method::GET && head.headers.contains_key(header::ORIGIN) {
+            return Err(Failure::new(403, "The registry takes no changes from web pages."));
+        }
+        let authorization = head.headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
+        let identity = self.doorman.identify(&image, &connection.peer, authorization).await.map_err(|refused| {
+            self.audit
+                .iter()
+                .for_each(|log| audit::failed_login(log, from, &self.doorman.listener.name, &refused.reason));
+            refused.failure
+        })?;
+        connection.confirm();
+        let (route, context) = route::parse(&head.method, head.uri.path())?;
+        let (body, lease) = self.read_body(body).await?;
+        let permissions = self
+            .authorizer
+            .as_ref()
+            .and_then(|acls| acls.permissions(&self.registry.view().image.access, &identity.principal, from.ip()));
+        let query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+        let call = Arc::new(Call { access: Access(permissions), context, query, body });
+
+        let is_change = audit::change_of(&route).is_some();
+        let handling = async move {
+            let _lease = lease;
+            let (reply, made) = handler::handle(&self.registry, route.clone(), call).await;
+            if reply.as_ref().is_err_and(|failure| failure.status() == StatusCode::FORBIDDEN) {
+                denials::count_one();
+            }
+            let target = head.uri.path_and_query().map_or("", |target| target.as_str());
+            self.audit.iter().for_each(|log| {
+                Audited { identity: &identity, from, route: &route, target }.write(log, &reply, made.clone())
+            });
+            reply
+        };
+        // A change runs to its end in a task, so that a caller cannot avoid the audit log by hanging up.
+        match is_change {
+            true => tokio::spawn(handling).await.unwrap_or_else(|_| Err(Failure::new(503, "This node is stopping."))),
+            false => handling.await,
+        }
+    }
+
+    /// Also returns the body's share of the memory for all bodies.
+    async fn read_body(&self, body: Incoming) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Failure> {
+        if body.is_end_stream() {
+            return Ok((Bytes::new(), None));
+        }
+        let too_large = || {
+            Failure::new(42_209, format!("The request has more than {BODY_BYTES_MAX} bytes. A schema may have 1 MiB."))
+        };
+        let stated = body
+            .size_hint()
+            .exact()
+            .map_or(Ok(BODY_BYTES_MAX), u32::try_from)
+            .ok()
+            .filter(|bytes| *bytes <= BODY_BYTES_MAX);
+        let reading = async {
+            let Some(bytes) = stated else {
+                // A client that is still sending would see a broken connection in place of the error.
+                let mut rest = Limited::new(body, ALL_BODIES_BYTES_MAX);
+                while let Some(Ok(_)) = rest.frame().await {}
+                return Err(too_large());
+            };
+            let lease = self.body_bytes.clone().acquire_many_owned(bytes).await.ok();
+            match Limited::new(body, bytes as usize).collect().await {
+                Ok(whole) => Ok((whole.to_bytes(), lease)),
+                Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
+                Err(_) => Err(Failure::new(400, "The body of the request is cut off.")),
+            }
+        };
+        timeout(BODY_TIMEOUT, reading)
+            .await
+            .unwrap_or_else(|_| Err(Failure::new(408, "The body did not arrive in time.")))
+    }
+}
