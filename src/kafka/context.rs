@@ -7,6 +7,7 @@ use highwater_client_metrics::collector::Collector;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::leadership_proof::LeadershipProof;
 use highwater_metadata::quorum::Quorum;
+use highwater_registry::Registry;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_security::audit::log::AuditLog;
 use highwater_security::identity::Identity;
@@ -31,7 +32,8 @@ pub struct Services {
     pub shares: highwater_share::manager::Shares,
     pub hanging: Hanging,
     pub leadership: LeadershipProof,
-    pub logins: Logins,
+    pub logins: Arc<Logins>,
+    pub registry: Registry,
     pub client_metrics: Arc<Collector>,
     /// State that this room keeps between requests; made by [`KafkaState::new`].
     pub state: KafkaState,

@@ -37,19 +37,22 @@ pub struct Inspected {
 }
 
 /// One record that the topic refuses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
     /// The record's place in the batch, from 0.
     pub index: i32,
     pub reason: Rejection,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     #[error("a compacted topic takes no record without a key")]
     NoKey,
     #[error("the timestamp {0} is outside of the topic's bounds")]
     Timestamp(i64),
+    /// Found by the schema registry, after this file's checks.
+    #[error("{0}")]
+    Schema(Box<str>),
 }
 
 /// Number of rejected records that are listed at most; a batch may hold a million.

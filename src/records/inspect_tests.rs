@@ -149,7 +149,7 @@ fn records_that_the_topic_refuses_are_named_with_their_reason() {
         let rejected = |rules| inspect(&packed, &rules, MAX).unwrap().rejected;
         let no_key = |index| Rejected { index, reason: Rejection::NoKey };
         let late = Rejected { index: 3, reason: Rejection::Timestamp(1_900) };
-        assert_eq!(rejected(rules), [no_key(0), no_key(2), late]);
+        assert_eq!(rejected(rules), [no_key(0), no_key(2), late.clone()]);
         assert_eq!(rejected(RecordRules { keys_required: false, ..rules }), [late]);
         assert_eq!(rejected(ANY), []);
     }

@@ -100,7 +100,7 @@ impl Rights<'_> {
 fn denial_code(resource: Resource<'_>) -> Code {
     match resource {
         Resource::Cluster => Code::ClusterAuthorizationFailed,
-        Resource::Topic(_) => Code::TopicAuthorizationFailed,
+        Resource::Topic(_) | Resource::Subject(_) => Code::TopicAuthorizationFailed,
         Resource::Group(_) => Code::GroupAuthorizationFailed,
         Resource::TransactionalId(_) => Code::TransactionalIdAuthorizationFailed,
         Resource::DelegationToken(_) | Resource::User(_) => Code::DelegationTokenAuthorizationFailed,

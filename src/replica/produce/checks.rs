@@ -33,12 +33,18 @@ pub enum Refusal {
     #[error("the batches of this request are too large together once decompressed; send fewer in one request")]
     RequestTooLarge,
     /// The topic refuses some records, and so the whole batch, as in Kafka. The answer names the records.
-    #[error("the topic refuses the batch, because {count} of its records are invalid; the first is record {}: {}",
-        .first.index, .first.reason)]
+    #[error("the topic refuses the batch, because it has {}; the first is record {}: {}",
+        highwater_text::words::counted(*.count as u64, "invalid record"), .first.index, .first.reason)]
     Rejected { count: usize, first: Rejected, records: Vec<Rejected> },
 }
 
 impl Refusal {
+    /// Returns the refusal of a batch for these records, if there are any. `count` also covers those that are not
+    /// listed.
+    pub fn of_records(count: usize, records: Vec<Rejected>) -> Option<Refusal> {
+        Some(Refusal::Rejected { count, first: records.first()?.clone(), records })
+    }
+
     /// Returns the records that the topic refuses, with their places in the batch.
     pub fn rejected(&self) -> &[Rejected] {
         if let Refusal::Rejected { records, .. } = self { records } else { &[] }
@@ -87,8 +93,8 @@ impl UncheckedRecords {
         }
         let Inspected { max_timestamp_ms, rejected, rejected_count } =
             inspect(&batches.bytes, &record_rules(rules, *now_ms), decompressed_max)?;
-        if let Some(first) = rejected.first() {
-            return Err(Refusal::Rejected { count: rejected_count, first: *first, records: rejected });
+        if let Some(refusal) = Refusal::of_records(rejected_count, rejected) {
+            return Err(refusal);
         }
         let batches = batches.with_max_timestamp(max_timestamp_ms)?;
         match rules.compression {

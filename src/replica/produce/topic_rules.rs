@@ -1,6 +1,7 @@
 //! Holds the topic configs that a produce must obey. They are resolved once and kept until a config changes.
 
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::schemas::Validation;
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
@@ -27,6 +28,7 @@ pub struct ProduceRules {
     /// How far a record's timestamp may lie before and after now.
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
+    pub schemas: Validation,
 }
 
 /// The overrides from which rules were resolved. The rules hold as long as these are the same.
@@ -94,6 +96,7 @@ fn resolve(image: &Image, topic: &Topic, config: &BrokerConfigs, me: BrokerId) -
         is_append_time: topic.log_append_time,
         timestamp_before_max_ms: topic.timestamp_before_max_ms,
         timestamp_after_max_ms: topic.timestamp_after_max_ms,
+        schemas: topic.schemas,
     }
 }
 
@@ -114,6 +117,7 @@ mod tests {
         let mut image = Image::default();
         let topic = Topic { id: TopicId::default(), name: "orders".into(), partitions: Default::default() };
         let plain = ProduceRules {
+            schemas: Default::default(),
             keys_required: false,
             compression: None,
             compression_level: None,

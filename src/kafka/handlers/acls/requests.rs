@@ -6,7 +6,7 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{catch_up, submit_valid};
 use crate::names::text;
-use highwater_metadata::access::acl::Acl;
+use highwater_metadata::access::acl::{Acl, ResourceType};
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::intent::Intent;
 use highwater_platform::threads;
@@ -122,7 +122,9 @@ async fn select(
 ) -> Vec<Selection> {
     let (image, count, mut found) = (context.services.quorum.image(), filters.len(), 0);
     let select_one = move |filter: Result<AclFilter, ErrorReply>| {
-        let acls = if found > acls_max { Vec::new() } else { filter?.select(&image.access) };
+        let mut acls = if found > acls_max { Vec::new() } else { filter?.select(&image.access) };
+        // Kafka's clients refuse a response with a resource type that they do not know.
+        acls.retain(|acl| acl.pattern.resource_type != ResourceType::Subject);
         found += acls.len();
         if found > acls_max { Err(too_many()) } else { Ok(acls) }
     };

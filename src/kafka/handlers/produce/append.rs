@@ -20,7 +20,7 @@ pub(crate) fn append(
 ) -> ProduceResults {
     let (mut bytes, mut unproven) = (0, Vec::new());
     let entries = checked.into_iter().enumerate().map(|(place, entry)| {
-        entry.and_then(|Checked { partition, batches, verdict }| {
+        entry.and_then(|Checked { partition, batches, verdict, .. }| {
             bytes += batches.bytes.len();
             let outcome = match verdict {
                 None => partition.append(&batches, acks).map_err(Failure::from),

@@ -18,10 +18,10 @@ pub(crate) async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>
         None => (prepare_in_job(context, unchecked(&entries).cloned().collect(), entries.len()).await, true),
     };
     let mut prepared = prepared.into_iter();
-    let mut take_batches = |Resolved { partition, .. }| {
+    let mut take_batches = |Resolved { partition, records }| {
         // Results are missing only if the node stops. The producer must then find the next leader.
         let batches = prepared.next().ok_or(PartitionError::NotHosted)??;
-        Ok(Checked { partition, batches, verdict: None })
+        Ok(Checked { partition, batches, schemas: records.rules.schemas, verdict: None })
     };
     (entries.into_iter().map(|entry| entry.and_then(&mut take_batches)).collect(), has_waited)
 }

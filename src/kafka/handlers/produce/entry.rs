@@ -1,6 +1,7 @@
 //! The topics and partitions of a produce, as they pass from step to step.
 
 use super::failure::Failure;
+use highwater_config::schemas::Validation;
 use highwater_ids::TopicPartition;
 use highwater_records::validate::ValidBatches;
 use highwater_replica::partition::Partition;
@@ -43,6 +44,8 @@ pub(crate) struct Resolved {
 pub(crate) struct Checked {
     pub partition: Arc<Partition>,
     pub batches: ValidBatches,
+    /// The topic's demands on the schemas of the records, which a step of their own checks.
+    pub schemas: Validation,
     /// The verdict on the batches of a transaction. `None` for other batches, and before the verification.
     pub verdict: Option<Result<TransactionGuard, Failure>>,
 }

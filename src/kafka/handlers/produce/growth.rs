@@ -69,6 +69,7 @@ mod tests {
         builder.append(0, None, Some(&vec![0; 400_000]), &[]);
         let bytes = builder.build().unwrap();
         let rules = ProduceRules {
+            schemas: Default::default(),
             keys_required: false,
             compression,
             compression_level: None,

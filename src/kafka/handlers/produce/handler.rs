@@ -4,7 +4,7 @@ use super::append::append;
 use super::check::check;
 use super::resolve::{refuse, resolve};
 use super::verification::verify;
-use super::{opening, pace};
+use super::{opening, pace, schemas};
 use crate::authorize::produce::AuthorizedProduce;
 use crate::context::RequestContext;
 use crate::outcome::Started;
@@ -28,9 +28,14 @@ pub(crate) async fn produce(context: RequestContext, header: Header, request: Pr
     let (topics, resolved) = resolve(&context, &mut request);
     let was_paced = pace::wait(&context, &resolved, acks, timeout).await;
     let (mut checked, took_a_job) = check(&context, resolved).await;
+    let has_schemas = schemas::is_needed(&checked);
+    if has_schemas {
+        // Boxed, so that the future of every produce need not have room for this one.
+        Box::pin(schemas::check(&context, &mut checked)).await;
+    }
     let asked_coordinator = verify(&context, &request, &mut checked).await;
     // An ACL may have been revoked during these waits, and that change may have been answered already.
-    if was_paced || took_a_job || asked_coordinator {
+    if was_paced || took_a_job || has_schemas || asked_coordinator {
         refuse(&topics, &mut checked, request.new_denials(&context));
     }
 

@@ -6,6 +6,7 @@
 //! | resolve | `opening`, `resolve` | with acks=0, a partition that is about to open here |
 //! | pace | `pace` | replicas that are far behind |
 //! | check | `check`, `growth` | a blocking job, if there is much to decompress |
+//! | check against schemas | `schemas` | a blocking job; the newest metadata, if a schema is unknown |
 //! | verify | `verification` | the coordinator, for the first batches of a transaction |
 //! | authorize again, if it has waited | `authorize/produce` | |
 //! | append | `append` | |
@@ -28,4 +29,5 @@ mod refusal_codes;
 mod resolve;
 mod response;
 mod results;
+mod schemas;
 mod verification;

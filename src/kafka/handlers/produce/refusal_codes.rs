@@ -30,6 +30,7 @@ mod tests {
     use highwater_replica::produce::topic_rules::ProduceRules;
 
     const PLAIN: ProduceRules = ProduceRules {
+        schemas: highwater_config::schemas::Validation { key: None, value: None },
         keys_required: false,
         compression: None,
         compression_level: None,

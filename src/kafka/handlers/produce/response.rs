@@ -166,7 +166,7 @@ pub(super) mod tests {
             let listed: Vec<i32> = row.record_errors.iter().map(|record| record.batch_index).collect();
             assert_eq!((row.error_code, listed), (87, if version >= 8 { vec![1, 4] } else { vec![] }));
             let message = row.error_message.as_deref().unwrap_or_default();
-            assert_eq!(message.contains("2 of its records are invalid"), version >= 8, "{message}");
+            assert_eq!(message.contains("it has 2 invalid records"), version >= 8, "{message}");
         }
     }
 
