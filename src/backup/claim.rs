@@ -33,6 +33,7 @@ pub(crate) async fn for_restore(cluster: &TierCluster, source: &Source) -> Resul
     let supplement = Some(Supplement {
         owner: contact(&cluster.parts.quorum, bucket),
         restored_from: Some(source.number),
+        next_schema_id: source.first_schema_id(),
         ..source.checkpoint.supplement.clone().unwrap_or_default()
     });
     let claim = Arc::new(Checkpoint { header, supplement, ..Checkpoint::clone(&source.checkpoint) });

@@ -27,6 +27,14 @@ pub(crate) struct TierCluster {
 }
 
 impl TierCluster {
+    /// Stops the slower of two restores, which would undo the changes that clients have made since the other one ended.
+    pub(crate) fn check_restoring(&self) -> Result<(), Status> {
+        match self.parts.image().tiers.bucket.is_restoring() {
+            true => Ok(()),
+            false => Err(Status::already_exists("another command has completed the restore")),
+        }
+    }
+
     pub(crate) fn new(parts: Arc<AdminParts>) -> TierCluster {
         TierCluster { local: LocalTier::new(&parts), parts }
     }

@@ -4,11 +4,13 @@
 pub(crate) mod offsets;
 mod owner;
 pub(crate) mod plan;
+pub(crate) mod schemas;
 pub(crate) mod serving;
 pub(crate) mod summary;
 
 use self::owner::OwnerState;
 use self::plan::Plan;
+use self::schemas::SavedSchemas;
 use super::claim;
 use super::cluster::TierCluster;
 use super::source::Source;
@@ -42,6 +44,7 @@ struct Prepared {
     source: Source,
     plan: Plan,
     secrets: Secrets,
+    schemas: SavedSchemas,
     /// Its `refusal` tells whether the restore may go on.
     summary: RestoreSummary,
 }
@@ -86,23 +89,27 @@ async fn prepare(
         restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
     }
     let plan = Plan::of(cluster, &source.checkpoint, contents, request, progress).await?;
-    if plan.findings.damaged_objects > 0 && !source.is_kept(bucket).await? {
+    let schemas = SavedSchemas::read(bucket, &source).await?;
+    if (plan.findings.damaged_objects > 0 || schemas.damage.is_some()) && !source.is_kept(bucket).await? {
         return Ok(None);
     }
 
     let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.parts.image());
     let allowed = check_cluster(&image, &source, &plan.contents, request)
         .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
-        .and_then(|()| plan.check_damage(request));
+        .and_then(|()| plan.check_damage(request))
+        .and(schemas.check(&image, request).await);
     let secrets = secrets.unwrap_or_default();
     let mut summary = summary::of_cluster(bucket.store().url(), &source, &plan, &secrets, &image, request);
+    summary.schema_versions = schemas.state.version_count() as u64;
+    summary.warnings.extend(schemas.damage.iter().map(|damage| format!("the schemas are lost, because {damage}")));
     if !request.read_only && source.newest.owner != image.cluster_id {
         let owner = owner::look(cluster, &source, request.dry_run && allowed.is_ok(), progress).await?;
         summary.is_owner_running = matches!(owner, OwnerState::Running(_));
         summary.warnings.extend(owner.warning(&source));
     }
     summary.refusal = allowed.err().map(|status| status.message().to_string()).unwrap_or_default();
-    Ok(Some(Prepared { source, plan, secrets, summary }))
+    Ok(Some(Prepared { source, plan, secrets, schemas, summary }))
 }
 
 /// Checks that this cluster can take the checkpoint.
@@ -160,7 +167,7 @@ async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest)
 
 async fn rebuild(
     cluster: &TierCluster,
-    Prepared { plan, secrets, mut summary, .. }: Prepared,
+    Prepared { plan, secrets, schemas, mut summary, .. }: Prepared,
     checkpoint: u64,
     request: &RestoreRequest,
     progress: &Progress<RestoreResponse>,
@@ -174,13 +181,14 @@ async fn rebuild(
     summary
         .warnings
         .extend(submit_all(cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, progress).await?);
+    schemas.restore(cluster, progress).await?;
     let set_configs = |changes| Intent::SetConfigs { changes, validate_only: false };
     let configs = restore::configs(contents, &secrets);
     summary.warnings.extend(submit_all(cluster, "configs", configs, set_configs, progress).await?);
     let partitions = restore::partitions(contents, &cluster.parts.image(), replicas_max(request)).map_err(refused)?;
     let total = partitions.len();
     for (done, partitions) in partitions.into_iter().enumerate() {
-        check_under_way(cluster)?;
+        cluster.check_restoring()?;
         claim::submit(cluster, BucketChange::RestorePartitions(partitions)).await?;
         progress.step("topics", done + 1, total).await;
     }
@@ -198,14 +206,6 @@ async fn rebuild(
     summary.not_served = serving::wait(cluster, "", summary.damaged_objects == 0, progress).await;
     summary.restored = true;
     Ok(summary)
-}
-
-/// Stops the slower of two commands, which would undo the changes that clients have made since the other one ended.
-fn check_under_way(cluster: &TierCluster) -> Result<(), Status> {
-    match cluster.parts.image().tiers.bucket.is_restoring() {
-        true => Ok(()),
-        false => Err(Status::already_exists("another command has completed the restore")),
-    }
 }
 
 async fn open_secrets(bucket: &Bucket, source: &Source, request: &RestoreRequest) -> Result<Secrets, Status> {
@@ -236,7 +236,7 @@ async fn submit_all<T: Clone>(
 ) -> Result<Option<String>, Status> {
     let (mut done, mut refusals) = (0, Vec::new());
     for chunk in changes.chunks(CHANGES_PER_INTENT) {
-        check_under_way(cluster)?;
+        cluster.check_restoring()?;
         let results = cluster.parts.submit_items(intent(chunk.to_vec())).await?;
         refusals.extend(results.into_iter().filter_map(Result::err));
         done += chunk.len();

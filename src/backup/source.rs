@@ -4,6 +4,7 @@ use highwater_admin_context::progress::refused;
 use highwater_controller::bucket::restore::RestoreRefusal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::schemas::state::ID_DISTANCE;
 use highwater_platform::store::StoreErrorKind;
 use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::error::CheckpointError;
@@ -25,6 +26,8 @@ pub(crate) struct Source {
     /// The header of the newest readable checkpoint, which names the bucket's owner.
     pub newest: Header,
     pub contact: Option<OwnerContact>,
+    /// The `next_schema_id` of the newest readable checkpoint.
+    newest_schema_id: Option<i32>,
 }
 
 impl Source {
@@ -37,8 +40,9 @@ impl Source {
             };
             let Some((number, checkpoint)) = newest else { break };
             let contact = checkpoint.supplement.as_ref().map(|supplement| supplement.owner.clone());
-            let newest = checkpoint.header;
-            return Ok(Source { number, checkpoint: Arc::new(checkpoint), listing, is_chosen: false, newest, contact });
+            let (newest, newest_schema_id) = (checkpoint.header, checkpoint.next_schema_id());
+            let checkpoint = Arc::new(checkpoint);
+            return Ok(Source { number, checkpoint, listing, is_chosen: false, newest, contact, newest_schema_id });
         }
         Err(refused(format!("{} has no readable checkpoint; check highwater.tier.url", bucket.store().url())))
     }
@@ -73,12 +77,18 @@ impl Source {
             read => Arc::new(read.map_err(|error| refused(format!("cannot use checkpoint {number}: {error}")))?),
         };
         let (listing, contact) = (self.listing.clone(), self.contact.clone());
-        Ok(Some(Source { number, checkpoint, listing, is_chosen: true, newest: self.newest, contact }))
+        Ok(Some(Source { number, checkpoint, listing, is_chosen: true, contact, ..*self }))
     }
 
     /// Tells whether the bucket still has the checkpoint. Otherwise its objects may have been deleted as garbage.
     pub(crate) async fn is_kept(&self, bucket: &Bucket) -> Result<bool, Status> {
         Ok(storage::list(bucket).await.map_err(refused)?.iter().any(|kept| kept.number == self.number))
+    }
+
+    /// Returns the first id for new schemas after a restore. The old cluster may have given out ids after its last
+    /// checkpoint, and clients keep them.
+    pub(crate) fn first_schema_id(&self) -> Option<i32> {
+        Some(self.checkpoint.next_schema_id().max(self.newest_schema_id)?.saturating_add(ID_DISTANCE))
     }
 
     pub(crate) fn highest_number(&self) -> u64 {

@@ -7,6 +7,7 @@ use super::claim::submit;
 use super::cluster::{NODE_CALL, TierCluster};
 use futures::StreamExt;
 use highwater_admin_api::ranges::{self, RANGES_MAX};
+use highwater_admin_context::errors;
 use highwater_admin_context::progress::refused;
 use highwater_controller::bucket::ownership::{may_follow, prepare_empty};
 use highwater_ids::{Offset, TopicPartition};
@@ -14,8 +15,12 @@ use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::levels::Feature;
+use highwater_metadata::schemas::edits::in_changes;
+use highwater_metadata::schemas::state::ID_DISTANCE;
 use highwater_platform::store::Store;
 use highwater_proto::admin::{TakeBucketRequest, TakeBucketResponse, TierRange};
+use highwater_proto::metadata::schema_edit::Kind;
 use highwater_proto::rpc;
 use highwater_text::words::named;
 use highwater_tier::bucket::{Bucket, BucketError};
@@ -60,9 +65,11 @@ pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Res
 
     let mut outlook = TakeBucketResponse { url: bucket.store().url().to_string(), ..TakeBucketResponse::default() };
     outlook.missing = missing(bucket, &image).await.map_err(refused)?;
+    let mut their_schema_id = None;
     if let Some((_, header)) = newest.filter(|(number, header)| !may_follow(&image, *number, header)) {
         (outlook.other_writer, outlook.is_stale) = (header.owner.to_string(), header.owner == image.cluster_id);
         if let Some((_, theirs)) = storage::newest(bucket, &listing).await.map_err(refused)? {
+            their_schema_id = theirs.next_schema_id().filter(|_| image.allows(Feature::Schemas));
             outlook.discarded = discarded(bucket.store(), &image, &theirs.contents).await.map_err(refused)?;
         }
     }
@@ -80,6 +87,11 @@ pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Res
         (false, _) => prepare_empty(bucket, &listing).await.map_err(refused)?,
     };
     probe::note_checked_location(bucket).await.map_err(refused)?;
+    // Clients may have cached the ids that the other writer gave out.
+    if let Some(id) = their_schema_id {
+        let changes = in_changes(vec![Kind::NextIdMin(id.saturating_add(ID_DISTANCE)).into()]);
+        cluster.parts.registry.commit_all(changes).await.map_err(errors::of_registry)?;
+    }
     submit(&cluster, BucketChange::TakeOver { store_id, newest_checkpoint }).await?;
     Ok(TakeBucketResponse { is_claimed: true, ..outlook })
 }

@@ -9,6 +9,7 @@ mod objects;
 
 use super::cluster::TierCluster;
 use super::restore::plan::Plan;
+use super::restore::schemas::SavedSchemas;
 use super::restore::{serving, summary};
 use super::source::{self, Source};
 use super::{claim, inspection};
@@ -60,6 +61,9 @@ pub(crate) async fn run(
 
     let saved = &plan.contents.topics[0];
     summary.warnings.extend(summary::stopped_uploads(&plan.contents.topics));
+    summary
+        .warnings
+        .extend(SavedSchemas::read(bucket, &source).await?.missing_for(&saved.name, &cluster.parts.image()));
     if request.checkpoint.is_none() {
         summary.warnings.extend(history::warnings(bucket, &source, saved).await);
     }

@@ -22,7 +22,7 @@ use highwater_tier::error::TierError;
 use highwater_tier::name;
 use highwater_tier::objects::Objects;
 use highwater_tier::verify::{self, Inventory, Unreadable};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -176,9 +176,13 @@ impl Verifier {
             let problem = "the bucket has no checkpoint, so no cluster can be restored from it".to_string();
             self.report.problems.push(TierProblem { problem, ..TierProblem::default() });
         }
+        let mut schemas = BTreeMap::new();
         for listed in listing {
             match storage::read(&self.bucket, listed.number).await {
-                Ok(_) => self.report.objects += 1,
+                Ok(checkpoint) => {
+                    self.report.objects += 1;
+                    schemas.extend(checkpoint.schemas().map(|object| (object, listed.number)));
+                }
                 // The checkpoint has just expired.
                 Err(CheckpointError::Store(error)) if error.kind == StoreErrorKind::NotFound => {}
                 Err(CheckpointError::Store(error)) => return Err(refused(error)),
@@ -188,7 +192,25 @@ impl Verifier {
                 }
             }
         }
+        for (object, last_checkpoint) in schemas {
+            match object.read(&self.bucket).await {
+                Ok(_) => self.report.objects += 1,
+                Err(CheckpointError::Store(error)) => return Err(refused(error)),
+                Err(error) if self.keeps_checkpoint(last_checkpoint).await? => {
+                    let problem = format!(
+                        "{error}, up to checkpoint {last_checkpoint}; `highwater tier sync` writes a whole one, \
+                         and the damaged ones expire"
+                    );
+                    self.report.problems.push(TierProblem { object: object.name(), problem, ..TierProblem::default() });
+                }
+                Err(_) => {}
+            }
+        }
         Ok(())
+    }
+
+    async fn keeps_checkpoint(&self, number: u64) -> Result<bool, Status> {
+        Ok(storage::list(&self.bucket).await.map_err(refused)?.iter().any(|kept| kept.number == number))
     }
 
     fn entry_of(&self, id: TopicPartition) -> TieredPartition {

@@ -20,7 +20,9 @@ use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent,
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
+use highwater_proto::metadata::{SchemasChange, change};
 use parking_lot::Mutex;
+use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -184,6 +186,12 @@ impl Controller {
                 let (index, answer) = self.propose(Command::ChangeBucket(change)).await?;
                 let result = if let Answer::Refused(error) = answer { Err(error.into()) } else { Ok(()) };
                 Ok((index, IntentAnswer::Results(vec![result])))
+            }
+            Intent::ChangeSchemas(encoded) => {
+                let change =
+                    SchemasChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                let (index, answer) = self.propose(change::Kind::Schemas(change).into()).await?;
+                Ok((index, one_result(answer)))
             }
             Intent::Barrier => self.barrier().await.map(|index| (index, IntentAnswer::Barrier(index))),
             Intent::Upgrade(request) => self.upgrade(request).await.map(|index| (index, IntentAnswer::Barrier(index))),

@@ -227,6 +227,7 @@ mod tests {
             cluster_listener: listener.clone(),
             tls: Default::default(),
             admin_listener: listener,
+            schema_listener: None,
             controllers: Vec::new(),
             bootstrap_controllers: Vec::new(),
             is_new_cluster: false,

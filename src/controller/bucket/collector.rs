@@ -17,6 +17,7 @@ use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::contents::Contents;
 use highwater_tier::checkpoint::error::CheckpointError;
 use highwater_tier::checkpoint::hold;
+use highwater_tier::checkpoint::schemas::{self, SchemasObject};
 use highwater_tier::checkpoint::storage::{self, Listed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub(super) struct Collector {
     bucket: Bucket,
     /// The topics of kept checkpoints, by number.
     topics: BTreeMap<u64, BTreeSet<TopicId>>,
+    /// Their objects of schemas.
+    schemas: BTreeMap<u64, Option<SchemasObject>>,
     /// The last complete pass of this term.
     collected: Option<Collected>,
 }
@@ -59,7 +62,7 @@ pub(super) struct Pass {
 
 impl Collector {
     pub(crate) fn new(quorum: Quorum, bucket: Bucket) -> Collector {
-        Collector { quorum, bucket, topics: BTreeMap::new(), collected: None }
+        Collector { quorum, bucket, topics: BTreeMap::new(), schemas: BTreeMap::new(), collected: None }
     }
 
     pub(crate) fn note_complete(&mut self, collected: Collected) {
@@ -97,13 +100,19 @@ impl Collector {
         }
         self.bucket.delete(expired.iter().map(|old| storage::name(old.number)).collect()).await?;
         self.topics.retain(|number, _| *number >= oldest);
+        self.schemas.retain(|number, _| *number >= oldest);
         if is_inherited {
             self.collected = None;
             return Ok(None);
         }
 
         self.topics.extend(written.map(|written| (written.number, topics_of(&written.checkpoint.contents))));
+        self.schemas.extend(written.map(|written| (written.number, written.checkpoint.schemas())));
         let Some(entries) = self.read_kept(kept).await? else { return Ok(None) };
+        if !image.schemas.is_empty() || last.is_none() {
+            let needed = self.schemas.values().flatten().copied().collect();
+            schemas::delete_others(&self.bucket, &needed, storage::newest_number(listing)).await?;
+        }
         let stored = directories.iter().filter_map(|directory| directory.parse().ok().map(TopicId));
         let is_needed = |id: &TopicId| image.topic(*id).is_some() || self.topics.values().any(|all| all.contains(id));
         let deleted_topics = stored.filter(|id| !is_needed(id)).collect();
@@ -120,10 +129,12 @@ impl Collector {
             if entries.is_some() && self.topics.contains_key(number) {
                 continue;
             }
-            let contents = match storage::read(&self.bucket, *number).await {
+            let checkpoint = match storage::read(&self.bucket, *number).await {
                 Err(CheckpointError::Damaged(_)) => return Ok(None),
-                read => read?.contents,
+                read => read?,
             };
+            self.schemas.insert(*number, checkpoint.schemas());
+            let contents = checkpoint.contents;
             self.topics.insert(*number, topics_of(&contents));
             entries.get_or_insert_with(|| Arc::new(contents.tiered_partitions().collect()));
         }
@@ -137,6 +148,7 @@ impl Pass {
         if self.before.is_none() {
             store.remove_unfinished_writes(TOPICS_DIRECTORY).await;
             store.remove_unfinished_writes(storage::DIRECTORY).await;
+            store.remove_unfinished_writes(schemas::DIRECTORY).await;
         }
         for topic in &self.deleted_topics {
             let objects = store.list(&format!("{TOPICS_DIRECTORY}/{topic}"), None).await?;

@@ -10,12 +10,14 @@ use highwater_ids::{BrokerId, IncarnationId, TopicPartition};
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::raft::types::digest;
 use highwater_platform::{clock, random};
 use highwater_tier::bucket::{Bucket, BucketError};
 use highwater_tier::checkpoint::contents::{Contents, GroupOffsets, Secrets};
 use highwater_tier::checkpoint::format::{Checkpoint, Header};
+use highwater_tier::checkpoint::schemas::SchemasObject;
 use highwater_tier::checkpoint::secrets::SealedSecrets;
 use highwater_tier::checkpoint::storage::{self, Listed};
 use highwater_tier::checkpoint::supplement::{OwnerContact, SavedConfigs, Supplement};
@@ -42,6 +44,8 @@ pub(super) struct Writer {
     cuts: Option<Cuts>,
     /// The configs that each broker last told, with the process that did. They are `None` for release 0.4.
     broker_configs: BTreeMap<BrokerId, (IncarnationId, Option<SavedConfigs>)>,
+    /// The last object of schemas that this writer stored, with their revision.
+    schemas: Option<(u64, SchemasObject)>,
     /// The last checkpoint that this writer certainly wrote.
     pub written: Option<Written>,
     /// Why the last attempt lacked the present offsets of some groups.
@@ -66,6 +70,7 @@ impl Writer {
             announced: 0,
             cuts: None,
             broker_configs,
+            schemas: None,
             written: None,
             offsets_problem: None,
         }
@@ -101,6 +106,7 @@ impl Writer {
         let image = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
         let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups } =
             self.cuts.get_or_insert_default().choose(&image);
+        let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
         let supplement = Supplement {
             owner: contact(&self.quorum, &self.bucket),
             broker_configs,
@@ -109,8 +115,9 @@ impl Writer {
             new_groups: new_groups.into_iter().collect(),
             lacks_offsets: self.offsets_problem.is_some(),
             restored_from: None,
+            schemas: self.save_schemas(&image, number, is_forced).await?,
+            next_schema_id: image.allows(Feature::Schemas).then(|| image.schemas.id_above_all()),
         };
-        let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =
             self.written.as_ref().filter(|written| clock::now() < written.at + UNCHANGED_INTERVAL && !is_forced);
@@ -130,6 +137,30 @@ impl Writer {
         self.written = Some(Written { number, checkpoint, digest, at: clock::now() });
         listing.push(Listed { number, modified_ms: clock::wall_ms() });
         Ok(listing)
+    }
+
+    /// Returns the object with the image's schemas, which it stores after a change. A forced checkpoint stores it
+    /// again, and so mends a lost one. An object that no checkpoint names is garbage once its number has passed.
+    async fn save_schemas(
+        &mut self,
+        image: &Image,
+        number: u64,
+        is_forced: bool,
+    ) -> Result<Option<SchemasObject>, KeeperError> {
+        if image.schemas.is_empty() {
+            return Ok(None);
+        }
+        let named = self.written.as_ref().and_then(|written| written.checkpoint.schemas()).filter(|_| !is_forced);
+        let is_usable = |(revision, object): &(u64, SchemasObject)| {
+            *revision == image.schemas.revision && (named == Some(*object) || object.checkpoint == number)
+        };
+        if self.schemas.filter(is_usable).is_none() {
+            self.schemas = Some((
+                image.schemas.revision,
+                SchemasObject::write(&self.bucket, number, image.schemas.clone()).await?,
+            ));
+        }
+        Ok(self.schemas.map(|(_, object)| object))
     }
 
     /// Returns the checkpoint and the digest of its facts, or `None` if that is `known_digest`.

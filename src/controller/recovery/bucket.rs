@@ -8,14 +8,17 @@ use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::schemas::state::Schemas;
 use highwater_text::times;
 use highwater_text::words::first_listed;
 use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
+use highwater_tier::checkpoint::error::CheckpointError;
 use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::storage;
 use highwater_tier::probe;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time in which the store must respond.
@@ -29,7 +32,13 @@ pub enum BucketView {
     /// The reason why the bucket cannot be used. The cluster gives it up, until an operator claims it.
     Unusable(String),
     /// The highest number, and the newest checkpoint if the survivor's metadata lacks changes of it.
-    Read { newest_number: u64, newer: Option<Box<Checkpoint>> },
+    Read { newest_number: u64, newer: Option<Box<NewerCheckpoint>> },
+}
+
+pub struct NewerCheckpoint {
+    checkpoint: Checkpoint,
+    /// `None` if it has none, or if their object is damaged.
+    schemas: Option<Schemas>,
 }
 
 impl BucketView {
@@ -47,12 +56,16 @@ impl BucketView {
             let listing = storage::list(bucket).await.map_err(|error| error.to_string())?;
             let newest = storage::newest(bucket, &listing).await.map_err(|error| error.to_string())?;
             let newer = newest.filter(|(number, newest)| !may_follow(image, *number, &newest.header));
-            match newer.map(|(_, newer)| Box::new(newer)) {
+            let newer = match newer.map(|(_, newer)| newer) {
                 Some(newer) if newer.header.owner != image.cluster_id => {
-                    Err(format!("cluster {} has taken it over", newer.header.owner))
+                    return Err(format!("cluster {} has taken it over", newer.header.owner));
                 }
-                newer => Ok(BucketView::Read { newest_number: storage::newest_number(&listing), newer }),
-            }
+                Some(checkpoint) => {
+                    Some(Box::new(NewerCheckpoint { schemas: read_schemas(bucket, &checkpoint).await?, checkpoint }))
+                }
+                None => None,
+            };
+            Ok(BucketView::Read { newest_number: storage::newest_number(&listing), newer })
         };
         let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
         read.unwrap_or_else(|_| Err("the store does not respond".to_string())).unwrap_or_else(BucketView::Unusable)
@@ -64,7 +77,11 @@ impl BucketView {
 
     /// Returns when the checkpoint was written that the survivor has not heard of.
     pub fn unseen_at_ms(&self) -> Option<i64> {
-        if let BucketView::Read { newer: Some(newer), .. } = self { Some(newer.header.time_ms) } else { None }
+        if let BucketView::Read { newer: Some(newer), .. } = self {
+            Some(newer.checkpoint.header.time_ms)
+        } else {
+            None
+        }
     }
 }
 
@@ -85,10 +102,13 @@ pub(super) fn merge(image: &mut Image, view: BucketView, survivors: &[BrokerId])
                 format!(
                     "THE LOST NODES WENT ON without the survivors until at least {} UTC, as the bucket shows. The records \
                      that they acknowledged after the last contact are missing, unless they were uploaded.",
-                    times::shown(newer.header.time_ms)
+                    times::shown(newer.checkpoint.header.time_ms)
                 )
             }));
-            warnings.extend(newer.into_iter().flat_map(|newer| adopt(image, &newer.contents, survivors)));
+            if let Some(newer) = newer {
+                warnings.extend(adopt(image, &newer.checkpoint.contents, survivors));
+                warnings.extend(adopt_schemas(image, *newer));
+            }
             let state = &mut image.tiers.bucket;
             state.accepted_checkpoint = state.accepted_checkpoint.max(newest_number);
             state.inherited_checkpoint = state.accepted_checkpoint;
@@ -102,6 +122,27 @@ pub(super) fn merge(image: &mut Image, view: BucketView, survivors: &[BrokerId])
     image.tiers.partitions = std::mem::take(&mut image.tiers.partitions).into_iter().map(raised).collect();
     image.tiers.revision += 1;
     warnings
+}
+
+async fn read_schemas(bucket: &Bucket, checkpoint: &Checkpoint) -> Result<Option<Schemas>, String> {
+    let Some(object) = checkpoint.schemas() else { return Ok(None) };
+    match object.read(bucket).await {
+        Err(CheckpointError::Damaged(_)) => Ok(None),
+        read => read.map(Some).map_err(|error| error.to_string()),
+    }
+}
+
+/// Takes over the schemas of a newer checkpoint, which its uploaded records need. Returns a warning if they are lost.
+fn adopt_schemas(image: &mut Image, NewerCheckpoint { checkpoint, schemas }: NewerCheckpoint) -> Option<String> {
+    let (own, is_lost) = (Arc::make_mut(&mut image.schemas), checkpoint.schemas().is_some() && schemas.is_none());
+    let next_id_min = own.next_id_min.max(checkpoint.next_schema_id().unwrap_or(0));
+    if let Some(newer) = schemas.filter(|newer| newer.revision > own.revision) {
+        *own = newer;
+    }
+    own.next_id_min = own.next_id_min.max(next_id_min);
+    is_lost.then(|| {
+        "The schemas of the bucket's newest checkpoint are damaged, so those since the last contact are lost.".into()
+    })
 }
 
 /// Takes over the topics of a checkpoint that is newer than the image.

@@ -104,6 +104,13 @@ fn consequences(image: &Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, Br
          ACLs."
             .to_string(),
     ];
+    if !image.schemas.is_empty() {
+        warnings.push(
+            "Schemas that were registered after the last contact may be lost, and records with their ids cannot be \
+             decoded then. No new schema gets one of these ids."
+                .into(),
+        );
+    }
     if image.topic_by_name(TRANSACTIONS_TOPIC).is_some() {
         warnings.push(
             "Open transactions are aborted. One that was committed after the last contact may be there only in part."

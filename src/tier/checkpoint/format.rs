@@ -8,6 +8,7 @@
 
 use super::contents::Contents;
 use super::error::CheckpointError;
+use super::schemas::SchemasObject;
 use super::secrets::SealedSecrets;
 use super::supplement::Supplement;
 use bytes::{Buf, BufMut, Bytes};
@@ -48,6 +49,14 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    pub fn schemas(&self) -> Option<SchemasObject> {
+        self.supplement.as_ref()?.schemas
+    }
+
+    pub fn next_schema_id(&self) -> Option<i32> {
+        self.supplement.as_ref()?.next_schema_id
+    }
+
     pub fn encode(&self) -> Result<Vec<Bytes>, CheckpointError> {
         let plain = encode(&(&self.contents, &self.secrets), BYTES_MAX).map_err(CheckpointError::encoding)?;
         let mut body = self.supplement.as_ref().map(encode_supplement).transpose()?.unwrap_or_default();

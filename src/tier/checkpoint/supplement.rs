@@ -2,6 +2,7 @@
 //! be added.
 
 use super::contents::TopicOffsets;
+use super::schemas::SchemasObject;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{Change, Definition, Effect};
 use highwater_config::{acl, coordinator, general, tier, topic, transaction};
@@ -40,6 +41,13 @@ pub struct Supplement {
     pub lacks_offsets: bool,
     /// In the checkpoint with which a restore claims the bucket: the number of the checkpoint that it repeats.
     pub restored_from: Option<u64>,
+    /// `None` if the schema registry is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schemas: Option<SchemasObject>,
+    /// An id above those of all schemas. In the checkpoint of a restore's claim: the first id of the restored cluster.
+    /// `None` below the feature level of the registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_schema_id: Option<i32>,
 }
 
 /// The ways in which a restore can find out whether the checkpoint's owner still runs.
