@@ -113,7 +113,7 @@ impl Check<'_> {
 
     async fn topics(&self, metadata: &SourceMetadata, report: &mut Report) -> Result<(), SyncError> {
         let image = self.context.quorum.image();
-        let defaults = configs::defaults(&image, &self.context.config);
+        let defaults = configs::defaults(&image, &self.context.config, self.selection.copies_schemas);
         let mut new = Vec::new();
         for (name, described) in configs::describe(self.source, &report.topics).await? {
             let plan = match described {

@@ -1,6 +1,7 @@
 //! The steps of one promotion: it waits for the last records, and lets every coordinator copy the last offsets.
 
 use super::links::{self, LinkTopics, Links};
+use super::schemas;
 use super::status;
 use highwater_admin_context::nodes::{CallError, CallTerms};
 use highwater_ids::RaftIndex;
@@ -8,6 +9,7 @@ use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Link;
 use highwater_mirror::cutover::CutoverError;
+use highwater_mirror::sync::schemas::Round;
 use highwater_proto::admin::{CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse, MirrorGroup, MirrorGroupState};
 use highwater_proto::rpc;
 use highwater_text::words::named;
@@ -55,7 +57,10 @@ impl Promotion<'_> {
 
     async fn wait_for_groups(&self) -> Result<Vec<String>, String> {
         loop {
-            match self.copy_all_offsets().await.and_then(|copies| self.judge(&copies)) {
+            // The last records may name schemas that are newer than the last round.
+            let schemas = schemas::copy_until(self.links, self.link, Round::Quick, self.deadline).await;
+            let schemas = schemas.map_err(|error| format!("schemas: {error}"));
+            match schemas.and(self.copy_all_offsets().await).and_then(|copies| self.judge(&copies)) {
                 Err(_) if Instant::now() + RETRY_PAUSE < self.deadline => sleep(RETRY_PAUSE).await,
                 outcome => return outcome,
             }

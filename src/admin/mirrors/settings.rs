@@ -1,12 +1,15 @@
 //! Translates a link's settings between the API and the image, and refuses wrong ones.
 
-use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_metadata::image::mirrors::{LinkSettings, SCHEMAS_OPTION};
+use highwater_metadata::topic_names::check_name;
+use highwater_mirror::sync::schemas::is_url;
 use highwater_mirror::sync::selection::{EXCLUDE_TOPICS, REPLICATION_FACTOR, SKIP_ACLS, Selection, UNDERSCORED_TOPICS};
 use highwater_proto::admin::MirrorSettings;
 use tonic::Status;
 
 pub(crate) fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection), Status> {
-    let MirrorSettings { source, topics, exclude_topics, groups, credentials, skip_acls, replication_factor } = given;
+    let MirrorSettings { source, topics, exclude_topics, groups, credentials, skip_acls, replication_factor, schemas } =
+        given;
     if source.is_empty() {
         return Err(Status::invalid_argument("name the source's bootstrap servers with --source HOST:PORT"));
     }
@@ -18,7 +21,18 @@ pub(crate) fn decode(given: MirrorSettings) -> Result<(LinkSettings, Selection),
     if replication_factor.is_some_and(|count| !(1..=i32::from(i16::MAX)).contains(&count)) {
         return Err(Status::invalid_argument("the replication factor must be between 1 and the number of brokers"));
     }
+    // The URL is left out of the message, because it may hold a password.
+    if schemas
+        .as_ref()
+        .is_some_and(|schemas| schemas.contains('@') || !(is_url(schemas) || check_name(schemas).is_ok()))
+    {
+        return Err(Status::invalid_argument(
+            "--schemas takes a URL such as http://registry:8081, or a topic such as _schemas; a password belongs into \
+             the file of --credentials",
+        ));
+    }
     let options = [
+        (SCHEMAS_OPTION, schemas),
         (EXCLUDE_TOPICS, exclude_topics),
         (SKIP_ACLS, skip_acls.then(|| "true".to_string())),
         (REPLICATION_FACTOR, replication_factor.map(|count| count.to_string())),
@@ -39,6 +53,7 @@ pub(crate) fn encode(settings: &LinkSettings) -> MirrorSettings {
         credentials: settings.credentials.clone(),
         skip_acls: settings.options.contains_key(SKIP_ACLS),
         replication_factor: settings.options.get(REPLICATION_FACTOR).and_then(|count| count.parse().ok()),
+        schemas: settings.schemas().map(str::to_string),
     }
 }
 
@@ -54,6 +69,7 @@ pub(crate) fn merge(given: MirrorSettings, stored: &LinkSettings) -> MirrorSetti
         credentials: given.credentials.or(stored.credentials),
         skip_acls: given.skip_acls || stored.skip_acls,
         replication_factor: given.replication_factor.or(stored.replication_factor),
+        schemas: given.schemas.or(stored.schemas),
     }
 }
 

@@ -2,13 +2,14 @@
 
 use super::links::{self, Links};
 use super::reversal::{self, Reversal};
-use super::settings;
+use super::{schemas, settings};
 use highwater_admin_context::errors;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_mirror::check::{Check, Report, Severity};
+use highwater_mirror::sync::schemas::Round;
 use highwater_mirror::sync::selection::UNDERSCORED_TOPICS;
 use highwater_mirror::sync::{acls, ban_marks};
 use highwater_platform::clock;
@@ -34,6 +35,10 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
     let check = Check { context: &links.copier.context, source: &source, link: &name, selection: &selection };
     let too_slow = |_| Status::unavailable(format!("the source was not examined within {CHECK_TIMEOUT:?}"));
     let mut report = timeout(CHECK_TIMEOUT, check.run()).await.map_err(too_slow)?;
+    if !report.has_errors() {
+        schemas::check(links, &name, &settings, &mut report).await;
+        report.findings.sort_by_key(|finding| Reverse(finding.severity));
+    }
     if !creates || report.has_errors() {
         return Ok(encode(report));
     }
@@ -47,6 +52,9 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
     let link = links::find(&links.image(), &name)?;
     if !link.paused {
         let remedy = "The link keeps trying, and `highwater mirror status` shows its problems.";
+        if let Err(error) = links.copier.copy_schemas(&link, Round::Full).await {
+            report.add(Severity::Warning, "schemas", "", error.to_string(), remedy);
+        }
         match links.copier.copy_metadata(&link).await {
             Ok(copied) => {
                 copied.problems.iter().for_each(|(it, why)| report.add(Severity::Warning, "topic", it, why, remedy))
@@ -79,6 +87,7 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
     }
     let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
     let losses = reversal.measure(&mut report).await?;
+    schemas::check(links, &name, &settings, &mut report).await;
     report.findings.sort_by_key(|finding| Reverse(finding.severity));
     if report.has_errors() {
         return Ok(encode(report));

@@ -1,13 +1,15 @@
 //! The commands by which this cluster takes topics over: a promotion, which loses nothing, and a failover.
 
-use super::bans;
 use super::links::{self, LinkTopics, Links};
 use super::promotion::{Promotion, RETRY_PAUSE};
+use super::{bans, schemas};
+use futures::TryFutureExt;
 use highwater_admin_context::errors;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Link, MirrorState};
 use highwater_mirror::cutover::CutoverError;
 use highwater_mirror::sync::acls;
+use highwater_mirror::sync::schemas::Round;
 use highwater_proto::admin::{ChangeMirrorRequest, ChangeMirrorResponse, PromoteMirrorRequest};
 use highwater_text::words::named;
 use std::time::Duration;
@@ -56,6 +58,7 @@ async fn try_to_promote(
             let promoted = Vec::from_iter(links::topics(&links.image(), &link.name, &request.topics)?.into_keys());
             bans::impose(links, link, &promoted).await.map_err(Status::failed_precondition)?;
         }
+        warnings.extend(schemas::after_takeover(links, link).await);
         return Ok(ChangeMirrorResponse { warnings, ..Default::default() });
     }
 
@@ -76,6 +79,7 @@ async fn try_to_promote(
     }
     let image = links.image();
     warnings.extend(consequences(&image, link, &names));
+    warnings.extend(schemas::after_takeover(links, link).await);
     let left = Vec::from_iter(unpromoted(&image, &link.name, &request.topics).unwrap_or_default().into_keys());
     if !left.is_empty() {
         warnings.push(format!("the source has gained {} meanwhile; promote again", named("topic", &left)));
@@ -89,7 +93,10 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
         return Err(refusal(format!("link '{}' is paused; resume it first", link.name)));
     }
     let copied = loop {
-        match links.copier.copy_metadata(link).await {
+        match schemas::copy_until(links, link, Round::Full, deadline)
+            .and_then(|()| links.copier.copy_metadata(link))
+            .await
+        {
             Ok(copied) => break copied,
             Err(error) if error.is_denial() || Instant::now() >= deadline => return Err(refusal(error.to_string())),
             Err(_) => sleep(RETRY_PAUSE).await,
@@ -157,6 +164,12 @@ pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Res
         }
     }
     warnings.extend(consequences(&image, &link, &names));
+    if schemas::copy_until(&links, &link, Round::Quick, Instant::now()).await.is_err() {
+        let missing = "the source's newest schemas may be missing, so some records may not be decodable; `highwater schema \
+             import` adds them once the source responds";
+        warnings.push(missing.into());
+    }
+    warnings.extend(schemas::after_takeover(&links, &link).await);
     Ok(ChangeMirrorResponse { topics: names, warnings, lag_records })
 }
 

@@ -117,6 +117,10 @@ pub(crate) struct Settings {
     /// Replicas of each new topic [default: this cluster's default.replication.factor]
     #[arg(long, value_name = "N")]
     replication_factor: Option<i32>,
+    /// Also copy the source's schema registry with its ids: from its URL, or from its topic, such as _schemas. This
+    /// cluster's registry is read-only until all topics are promoted
+    #[arg(long, value_name = "URL|TOPIC")]
+    schemas: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -171,6 +175,7 @@ impl Settings {
             credentials: self.credentials.clone(),
             skip_acls: self.no_acls,
             replication_factor: self.replication_factor,
+            schemas: self.schemas.clone(),
         }
     }
 }

@@ -77,6 +77,9 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
         false => link_summary(link),
     };
     output::line(format!("link {} from {source}: {state}", link.name))?;
+    if let Some(schemas) = link.settings.as_ref().and_then(|settings| settings.schemas.as_ref()) {
+        output::line(format!("schemas from {schemas}"))?;
+    }
     let numbers = ["lag", "seconds", "records/s", "time left"];
     let mut topics = Table::new(&["topic", "state", "partitions", "lag", "seconds", "records/s", "time left"]);
     let mut partitions =
@@ -161,6 +164,7 @@ fn link_json(link: &MirrorLink) -> Value {
         "topics_patterns": settings.topics, "exclude_topics": settings.exclude_topics,
         "groups_patterns": settings.groups, "credentials": settings.credentials, "copies_acls": !settings.skip_acls,
         "replication_factor": settings.replication_factor, "paused": link.paused, "problems": link.problems,
+        "schemas": settings.schemas,
         "topics": Value::from_iter(link.topics.iter().map(topic)),
         "groups": Value::from_iter(link.groups.iter().map(group)),
     });

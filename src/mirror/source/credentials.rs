@@ -39,7 +39,8 @@ impl CredentialsDir {
             .map_err(|reason| SourceError::Credentials(printable(reason)))
     }
 
-    fn read(&self, name: &str, bootstrap: &[String]) -> Result<ClientSettings, String> {
+    /// Returns the path of a link's file. Blocks.
+    pub(crate) fn find(&self, name: &str) -> Result<PathBuf, String> {
         let directory = self.0.display();
         let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.starts_with('.') || !name.chars().all(is_allowed) {
@@ -57,7 +58,11 @@ impl CredentialsDir {
         if disk::len(&path).is_ok_and(|bytes| bytes > FILE_BYTES_MAX) {
             return Err(format!("{} is too large for client settings", path.display()));
         }
-        let settings = ClientSettings::read(&path).map_err(|error| format!("{error:#}"))?;
+        Ok(path)
+    }
+
+    fn read(&self, name: &str, bootstrap: &[String]) -> Result<ClientSettings, String> {
+        let settings = ClientSettings::read(&self.find(name)?).map_err(|error| format!("{error:#}"))?;
         // Otherwise a link to a server of the caller's choice would send it the password.
         if let Some(allowed) = &settings.bootstrap {
             let is_listed = |address: &&String| allowed.split(',').any(|one| one.trim().eq_ignore_ascii_case(address));

@@ -97,7 +97,7 @@ impl AclScope<'_> {
             ResourceType::Group => self.selection.has_group(name),
             ResourceType::TransactionalId => true,
             ResourceType::Cluster => acl.entry.operation == Operation::IdempotentWrite,
-            ResourceType::DelegationToken | ResourceType::User => false,
+            ResourceType::DelegationToken | ResourceType::User | ResourceType::Subject => false,
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::error::SyncError;
 use crate::source::client::{Source, Target};
 use highwater_config::node::NodeConfig;
-use highwater_config::topic;
+use highwater_config::{schemas, topic};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -56,6 +56,8 @@ pub struct ConfigPlan {
     pub local: Vec<String>,
     /// Those that this cluster does not know, or whose values it refuses.
     pub unsupported: Vec<String>,
+    /// The link copies the source's schemas, and so the configs that demand them.
+    has_schemas: bool,
 }
 
 pub type TopicConfigs = BTreeMap<String, Result<Vec<SourceConfig>, SyncError>>;
@@ -86,21 +88,25 @@ pub async fn describe(source: &Source, topics: &[String]) -> Result<TopicConfigs
     Ok(described)
 }
 
-/// Returns the values that a topic of this cluster has unless it sets others.
-pub fn defaults(image: &Image, node: &NodeConfig) -> BTreeMap<&'static str, String> {
+/// Returns the values that a topic of this cluster has unless it sets others. The configs that demand schemas are left
+/// out unless the link copies those, because the promoted topic would refuse the ids of the source's registry.
+pub fn defaults(image: &Image, node: &NodeConfig, has_schemas: bool) -> BTreeMap<&'static str, String> {
     let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-    topic::definitions().iter().map(|definition| (definition.name, layers.inherited(definition).into_owned())).collect()
+    let usable =
+        topic::definitions().iter().filter(|definition| has_schemas || !schemas::is_topic_config(definition.name));
+    usable.map(|definition| (definition.name, layers.inherited(definition).into_owned())).collect()
 }
 
 pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) -> ConfigPlan {
-    let mut plan = ConfigPlan::default();
+    let has_schemas = defaults.keys().any(|name| schemas::is_topic_config(name));
+    let mut plan = ConfigPlan { has_schemas, ..ConfigPlan::default() };
     for SourceConfig { name, value, is_set_on_topic } in &with_split_difference(source) {
         if !is_set_on_topic && !ALWAYS_COPIED.contains(&name.as_str()) {
             continue;
         }
         let is_set = *is_set_on_topic || ALWAYS_SET.contains(&name.as_str());
         match topic::normalise(name, value) {
-            _ if is_local(name) => plan.local.push(format!("{name}={value}")),
+            _ if is_local(name, has_schemas) => plan.local.push(format!("{name}={value}")),
             Ok(value) if is_set || defaults.get(name.as_str()) != Some(&value) => {
                 plan.values.insert(name.clone(), value);
             }
@@ -128,14 +134,17 @@ fn with_split_difference(source: &[SourceConfig]) -> Vec<SourceConfig> {
 /// Returns the changes that give the copy its planned configs. `None` deletes a config.
 pub fn changes(image: &Image, topic: &str, plan: &ConfigPlan) -> BTreeMap<String, Option<String>> {
     let present = image.configs.of_topic(topic);
-    let gone = present.keys().filter(|name| !is_local(name) && !plan.values.contains_key(*name));
+    let gone = present.keys().filter(|name| !is_local(name, plan.has_schemas) && !plan.values.contains_key(*name));
     let changed = plan.values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
     let changed = changed.map(|(name, value)| (name.clone(), Some(value.clone())));
     gone.map(|name| (name.clone(), None)).chain(changed).collect()
 }
 
 /// Whether a config concerns the replicas or the storage of one cluster.
-fn is_local(name: &str) -> bool {
+fn is_local(name: &str, has_schemas: bool) -> bool {
+    if schemas::is_topic_config(name) {
+        return !has_schemas;
+    }
     [topic::MIN_INSYNC_REPLICAS.name(), topic::UNCLEAN_LEADER_ELECTION.name()].contains(&name)
         || name.ends_with(".throttled.replicas")
         || ["highwater.", "local.retention.", "remote."].iter().any(|prefix| name.starts_with(prefix))

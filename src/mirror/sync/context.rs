@@ -5,6 +5,7 @@ use super::groups::MirroredGroups;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError};
 use highwater_metadata::quorum::Quorum;
+use highwater_registry::Registry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ pub struct SyncContext {
     pub quorum: Quorum,
     pub controller: Arc<dyn ControllerChannel>,
     pub groups: Arc<dyn MirroredGroups>,
+    pub registry: Registry,
 }
 
 impl SyncContext {

@@ -5,6 +5,7 @@ use super::error::SyncError;
 use super::groups::GroupProgress;
 use super::offsets::OffsetCopier;
 use super::pace::{Pace, SourcePace};
+use super::schemas::{self, Round, SchemaReader};
 use super::selection::Selection;
 use super::topics::MetadataCopy;
 use super::write_ban::WriteBans;
@@ -14,6 +15,7 @@ use crate::progress::PartitionProgress;
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::mirrors::{Link, MirrorState};
 use highwater_platform::clock;
+use highwater_registry::copy::CopyReport;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +28,12 @@ const OFFSETS_INTERVAL: Duration = Duration::from_secs(1);
 const TOPICS_INTERVAL: Duration = Duration::from_secs(2);
 /// Configs and ACLs are compared in one of this many rounds of topics.
 const ROUNDS_PER_FULL_ROUND: u64 = 2;
+const SCHEMAS_INTERVAL: Duration = Duration::from_secs(2);
+/// The configs and modes of a registry are compared in one of this many rounds.
+const SCHEMA_ROUNDS_PER_FULL_ROUND: u64 = 10;
+/// A promotion ends the copying of schemas itself, unless it is interrupted. A link that was just replaced or reversed
+/// also has only promoted topics for a moment, and must go on.
+const SCHEMAS_END_WAIT: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_secs(1);
 /// Groups count as behind if their last comparison is older, as while the source is silent.
 const COMPARISON_AGE_MAX: Duration = Duration::from_secs(15);
@@ -45,6 +53,7 @@ pub struct Copier {
 struct LinkState {
     /// Rounds take turns, so that older offsets never overwrite newer ones.
     offsets: tokio::sync::Mutex<OffsetCopier>,
+    schemas: tokio::sync::Mutex<SchemaReader>,
     outcome: Mutex<Outcome>,
 }
 
@@ -81,6 +90,19 @@ impl Copier {
             copied.left_behind.extend(acls::copy(&self.context, &found, &link.name, &selection).await?);
         }
         Ok(copied)
+    }
+
+    /// Copies the source's schema registry now, if the link follows one. Fails if a version cannot be copied.
+    pub async fn copy_schemas(&self, link: &Link, round: Round) -> Result<(), SyncError> {
+        match self.schemas_round(link, round).await?.conflicts.first() {
+            Some(conflict) => Err(SyncError::Local(format!("cannot copy {conflict}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub async fn schemas_round(&self, link: &Link, round: Round) -> Result<CopyReport, SyncError> {
+        let (state, source) = (self.state(&link.name), self.engine.source(link));
+        state.schemas.lock().await.copy(&self.context, &source, &link.settings, round).await
     }
 
     /// Copies the offsets of the groups that this broker coordinates, and returns their progress. The last copy of a
@@ -146,7 +168,13 @@ impl Copier {
             for name in links.keys() {
                 running.entry(name.clone()).or_insert_with(|| {
                     let (copier, name) = (self.clone(), name.clone());
-                    tasks.spawn(async move { tokio::join!(copier.follow_topics(&name), copier.follow_offsets(&name)) })
+                    tasks.spawn(async move {
+                        tokio::join!(
+                            copier.follow_topics(&name),
+                            copier.follow_offsets(&name),
+                            copier.follow_schemas(&name)
+                        )
+                    })
                 });
             }
             let progress = self.engine.progress();
@@ -157,9 +185,8 @@ impl Copier {
 
     async fn follow_topics(&self, name: &str) {
         for round in 0u64.. {
-            let (image, began) = (self.context.quorum.image(), clock::now());
-            let first_broker = image.brokers.keys().copied().find(|broker| image.is_alive(*broker));
-            match self.running_link(name).filter(|_| first_broker == Some(self.context.config.node_id)) {
+            let began = clock::now();
+            match self.running_link(name).filter(|_| self.is_first_broker()) {
                 None => ["topics", "ACLs"].into_iter().for_each(|kind| self.note(name, kind, Vec::new())),
                 Some(link) if round % ROUNDS_PER_FULL_ROUND == 0 => {
                     let copied = self.copy_topics(&link, true).await;
@@ -172,6 +199,40 @@ impl Copier {
             }
             sleep(pause(TOPICS_INTERVAL, clock::now() - began)).await;
         }
+    }
+
+    async fn follow_schemas(&self, name: &str) {
+        let mut unfinished_at = clock::now();
+        for number in 0u64.. {
+            let (began, mut problems) = (clock::now(), Vec::new());
+            if schemas::finished_link(&self.context.quorum.image(), name).is_none() {
+                unfinished_at = began;
+            }
+            if self.is_first_broker() && began > unfinished_at + SCHEMAS_END_WAIT {
+                problems
+                    .extend(schemas::end_if_promoted(&self.context, name).await.err().map(|error| error.to_string()));
+            }
+            if let Some(link) = self.running_link(name).filter(|_| self.is_first_broker()) {
+                let round = if number % SCHEMA_ROUNDS_PER_FULL_ROUND == 0 { Round::Full } else { Round::Quick };
+                problems.extend(
+                    self.schemas_round(&link, round)
+                        .await
+                        .map_or_else(|error| vec![error.to_string()], |report| report.conflicts),
+                );
+            }
+            self.note(
+                name,
+                "schemas",
+                problems.iter().take(PROBLEMS_MAX).map(|problem| format!("schemas: {problem}")).collect(),
+            );
+            sleep(((clock::now() - began) * 4).clamp(SCHEMAS_INTERVAL, SCHEMAS_INTERVAL * 30)).await;
+        }
+    }
+
+    /// Tells whether this broker is the one that copies the metadata of all links.
+    fn is_first_broker(&self) -> bool {
+        let image = self.context.quorum.image();
+        image.brokers.keys().copied().find(|broker| image.is_alive(*broker)) == Some(self.context.config.node_id)
     }
 
     async fn follow_offsets(&self, name: &str) {

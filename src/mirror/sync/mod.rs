@@ -1,8 +1,10 @@
-//! Copies everything of a source except its records: topics, partition counts, configs, ACLs and group offsets.
+//! Copies everything of a source except its records: topics, partition counts, configs, ACLs, schemas and group
+//! offsets.
 //!
 //! ```text
 //! copier ─┬→ on one broker ───→ topics ─┬→ configs ───────────→ intents ─→ controller
 //!         │                             └→ acls ─→ acl_changes ─↗
+//!         ├→ on that broker ──→ schemas ─→ the crate registry
 //!         └→ on every broker ─→ offsets ─┬→ source_groups: the source's coordinators
 //!                                        ├→ held_offsets: are the results of the groups' jobs here?
 //!                                        └→ group_plan ─→ groups: this broker's coordinator
@@ -25,6 +27,7 @@ pub mod groups;
 mod held_offsets;
 mod offsets;
 mod pace;
+pub mod schemas;
 pub mod selection;
 pub mod source_groups;
 pub(crate) mod topics;

@@ -40,6 +40,7 @@ pub struct Selection {
     groups: RegexSet,
     has_underscored_topics: bool,
     pub copies_acls: bool,
+    pub copies_schemas: bool,
     /// −1 stands for the cluster's default.
     pub replication_factor: i16,
 }
@@ -53,6 +54,7 @@ impl Selection {
             groups: whole_names(&settings.groups)?,
             has_underscored_topics: options.contains_key(UNDERSCORED_TOPICS),
             copies_acls: !options.contains_key(SKIP_ACLS),
+            copies_schemas: settings.schemas().is_some(),
             replication_factor: options.get(REPLICATION_FACTOR).and_then(|text| text.parse().ok()).unwrap_or(-1),
         })
     }

@@ -76,7 +76,7 @@ pub(crate) async fn copy(
         }
     }
 
-    let defaults = configs::defaults(&image, &context.config);
+    let defaults = configs::defaults(&image, &context.config, selection.copies_schemas);
     let mut plans = BTreeMap::new();
     for (name, configs) in configs::describe(source, &described).await? {
         match configs {

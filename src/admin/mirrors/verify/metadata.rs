@@ -12,6 +12,7 @@ use highwater_mirror::source::offsets::OffsetQuery;
 use highwater_mirror::sync::acls::{self, AclScope, MovedClients};
 use highwater_mirror::sync::configs;
 use highwater_mirror::sync::error::SyncError;
+use highwater_mirror::sync::schemas::Round;
 use highwater_mirror::sync::selection::{Selection, is_brokers_topic};
 use highwater_proto::admin::{MirrorSourceEnd, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse};
 use highwater_text::words::{listed, named};
@@ -63,6 +64,7 @@ pub(crate) async fn compare(
         if let Err(error) = comparison.acls(&topics, &mut outcome).await {
             outcome.unchecked("ACLs", error);
         }
+        comparison.schemas(&mut outcome).await;
         let Comparison { selection, source, metadata, .. } = &comparison;
         let offsets = OffsetComparison { links, selection, source, metadata, topics: &topics };
         offsets.run(&mut first_seen, &mut outcome).await;
@@ -134,7 +136,7 @@ impl Comparison<'_> {
     }
 
     async fn configs(&self, topics: &LinkTopics, outcome: &mut Outcome) -> Result<(), SyncError> {
-        let defaults = configs::defaults(&self.image, &self.links.parts.config);
+        let defaults = configs::defaults(&self.image, &self.links.parts.config, self.selection.copies_schemas);
         let mut described = configs::describe(&self.source, &Vec::from_iter(topics.keys().cloned())).await?;
         for name in topics.keys() {
             let subject = || format!("configs of {name}");
@@ -162,6 +164,28 @@ impl Comparison<'_> {
             outcome.compared.configs += 1;
         }
         Ok(())
+    }
+
+    async fn schemas(&self, outcome: &mut Outcome) {
+        if self.link.settings.schemas().is_none() {
+            return;
+        }
+        match self.links.copier.schemas_round(&self.link, Round::DryRun).await {
+            Err(error) => outcome.unchecked("schemas", error),
+            Ok(report) => {
+                outcome.compared.schema_versions = Some(report.present + report.copied + report.conflict_count);
+                report
+                    .conflicts
+                    .iter()
+                    .for_each(|conflict| outcome.differs("schemas", format!("cannot copy {conflict}")));
+                if report.copied + report.settings > 0 {
+                    outcome.differs(
+                        "schemas",
+                        format!("{} versions and {} configs or modes are not copied", report.copied, report.settings),
+                    );
+                }
+            }
+        }
     }
 
     async fn acls(&self, topics: &LinkTopics, outcome: &mut Outcome) -> Result<(), SyncError> {

@@ -76,6 +76,7 @@ impl Totals {
             "link": link, "partitions": self.partitions, "batches": self.batches, "records": self.records,
             "bytes": self.bytes, "compacted_records": self.compacted_records, "live_keys": self.live_keys,
             "topic_configs": self.compared.configs, "groups": self.compared.groups, "acls": self.compared.acls,
+            "schema_versions": self.compared.schema_versions,
             "differences": Value::from_iter(differences.chain(others)),
             "unchecked": remarks(&self.unchecked), "notes": remarks(&self.notes),
         })
@@ -91,7 +92,7 @@ impl Totals {
         }
         let is_equal = self.differences.is_empty() && self.other_differences.is_empty() && self.unchecked.is_empty();
         output::line(format!(
-            "{}: {} records, {}, in {}; {} live keys; the configs of {}; the offsets of {}; {}",
+            "{}: {} records, {}, in {}; {} live keys; the configs of {}; the offsets of {}; {}{}",
             if is_equal { "no difference" } else { "compared" },
             thousands(self.records),
             amounts::bytes(self.bytes),
@@ -100,6 +101,10 @@ impl Totals {
             counted(self.compared.configs, "topic"),
             counted(self.compared.groups, "group"),
             counted(self.compared.acls, "ACL"),
+            self.compared
+                .schema_versions
+                .map(|count| format!("; {}", counted(count, "schema version")))
+                .unwrap_or_default(),
         ))
     }
 }

@@ -1,0 +1,192 @@
+//! Copies the source's schema registry, from its REST API or from its topic. Ours is read-only meanwhile, because an id
+//! must not come from two places.
+
+use super::context::SyncContext;
+use super::error::SyncError;
+use crate::source::client::Source;
+use crate::source::offsets::OffsetQuery;
+use highwater_ids::{Offset, TopicId};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::{Link, LinkSettings, SCHEMAS_OPTION};
+use highwater_metadata::intent::Intent;
+use highwater_metadata::mirror_change::MirrorChange;
+use highwater_platform::{clock, threads};
+use highwater_records::batch;
+use highwater_records::record::Records;
+use highwater_registry::copy::{Copied, CopyReport, Origin};
+use highwater_registry::journal;
+use highwater_registry::remote::{Remote, RemoteError, TEXT_BYTES_MAX};
+use std::sync::Arc;
+use std::time::Duration;
+
+const FETCH_BYTES: i32 = 4 << 20;
+const BATCH_BYTES_MAX: usize = 64 << 20;
+/// The longest time for one read of the whole source.
+const READ_TIMEOUT: Duration = Duration::from_secs(600);
+/// The pause after an empty response of a source that throttles.
+const EMPTY_PAUSE: Duration = Duration::from_millis(200);
+
+pub fn is_url(schemas: &str) -> bool {
+    schemas.contains("://")
+}
+
+/// The part of the source's topic that is read already.
+#[derive(Default)]
+pub struct SchemaReader {
+    topic: Option<(String, TopicId)>,
+    next: Offset,
+    state: Arc<Copied>,
+    /// Records that could not be read, with the first of them.
+    skipped: Option<(u64, String)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Round {
+    /// Leaves out the configs and modes of a REST API, which take two calls for each subject.
+    Quick,
+    Full,
+    DryRun,
+}
+
+impl SchemaReader {
+    /// Does nothing for a link without a registry.
+    pub async fn copy(
+        &mut self,
+        context: &SyncContext,
+        source: &Source,
+        settings: &LinkSettings,
+        round: Round,
+    ) -> Result<CopyReport, SyncError> {
+        let Some(schemas) = settings.schemas() else { return Ok(CopyReport::default()) };
+        context.registry.refresh().await;
+        let image = context.registry.view().image;
+        // A promotion may have ended the copying while this round waited for its turn.
+        if round != Round::DryRun
+            && image.mirrors.link_of_schemas().and_then(|link| link.settings.schemas()) != Some(schemas)
+        {
+            return Ok(CopyReport::default());
+        }
+        let revision = image.schemas.revision;
+        let copied = match is_url(schemas) {
+            true => Arc::new(read_api(source, schemas, round).await?),
+            false => self.read_topic(source, schemas).await?,
+        };
+        let copying = context.registry.copy(copied, Origin::Link(revision), round == Round::DryRun);
+        let mut report = copying.await.map_err(|error| SyncError::Local(error.to_string()))?;
+        report.warnings.extend(
+            self.skipped.iter().map(|(count, first)| format!("{count} records of {schemas} are skipped; {first}")),
+        );
+        Ok(report)
+    }
+
+    async fn read_topic(&mut self, source: &Source, name: &str) -> Result<Arc<Copied>, SyncError> {
+        let (metadata, deadline) = (source.metadata(Some(&[name.to_string()])).await?, clock::now() + READ_TIMEOUT);
+        let topic = metadata.topics.get(name).filter(|topic| topic.error == 0 && topic.partitions.len() == 1);
+        let unusable = || {
+            SyncError::Local(format!("the source has no topic {name} with one partition that the link's user may read"))
+        };
+        let identity = Some((name.to_string(), topic.ok_or_else(unusable)?.id));
+        let ask = async |query| {
+            source
+                .offsets(&metadata, &[(name.to_string(), 0)], query)
+                .await
+                .pop()
+                .ok_or_else(unusable)?
+                .map_err(SyncError::from)
+        };
+        let (start, end) = (ask(OffsetQuery::Start).await?, ask(OffsetQuery::End).await?);
+        source.confirm_leader(&metadata, name, 0).await?;
+        if self.topic != identity || end < self.next {
+            *self = SchemaReader { topic: identity, ..SchemaReader::default() };
+        }
+        self.next = self.next.max(start);
+        while self.next < end {
+            let (bytes, before) = (source.read(&metadata, name, 0, self.next, FETCH_BYTES).await?, self.next);
+            // If this call is cancelled, the reader begins again.
+            let mut reader = std::mem::take(self);
+            let replaying = threads::spawn_blocking(move || reader.replay(&bytes).map(|()| reader));
+            *self = replaying
+                .await
+                .unwrap_or_else(|error| Err(error.to_string()))
+                .map_err(|reason| SyncError::Local(format!("cannot read {name}: {reason}")))?;
+            if clock::now() > deadline {
+                return Err(SyncError::Local(format!("{name} is read up to offset {} of {end}", self.next)));
+            }
+            if self.next == before {
+                tokio::time::sleep(EMPTY_PAUSE).await;
+            }
+        }
+        match &self.skipped {
+            Some((_, first)) if self.state.versions.is_empty() => {
+                Err(SyncError::Local(format!("{name} holds no schemas; {first}")))
+            }
+            _ => Ok(self.state.clone()),
+        }
+    }
+
+    fn replay(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let state = Arc::make_mut(&mut self.state);
+        state.has_all_settings = true;
+        // The last batch of a response may be cut off.
+        for found in batch::batches(bytes).map_while(Result::ok) {
+            if batch::compute_crc(found.of(bytes)) != found.header.crc {
+                return Err(format!("the batch at offset {} is damaged", found.header.base_offset));
+            }
+            let records = Records::open(found.of(bytes), BATCH_BYTES_MAX).map_err(|error| error.to_string())?;
+            for record in records.iter().filter(|_| !found.header.is_control()) {
+                let record = record.map_err(|error| error.to_string())?;
+                if record.offset >= self.next
+                    && let Err(reason) =
+                        journal::replay(state, record.offset.0, record.key.unwrap_or_default(), record.value)
+                {
+                    self.skipped.get_or_insert_with(|| (0, format!("at offset {}, {reason}", record.offset))).0 += 1;
+                }
+            }
+            self.next = self.next.max(found.header.end_offset());
+        }
+        match state.versions.values().map(|entry| entry.content.text.len() + 256).sum::<usize>()
+            + state.unreadable.len() * 2_048
+            > TEXT_BYTES_MAX
+        {
+            true => Err("it holds far more than this registry can".into()),
+            false => Ok(()),
+        }
+    }
+}
+
+async fn read_api(source: &Source, url: &str, round: Round) -> Result<Copied, SyncError> {
+    let (access, url, deadline) = (source.access.clone(), url.to_string(), clock::now() + READ_TIMEOUT);
+    let reading = threads::spawn_blocking(move || {
+        let file = access.settings.credentials.as_deref().map(|name| access.credentials.find(name)).transpose()?;
+        let is_properties = |path: &&std::path::Path| path.extension().is_none_or(|ending| ending != "toml");
+        let late = || RemoteError { status: 0, message: format!("the registry was not read within {READ_TIMEOUT:?}") };
+        let mut progress = |_, _, _| if clock::now() < deadline { Ok(()) } else { Err(late()) };
+        let remote = Remote::open(&url, file.as_deref().filter(is_properties))?;
+        remote.read_all(round != Round::Quick, &mut progress).map_err(|error| error.to_string())
+    });
+    reading.await.unwrap_or_else(|error| Err(error.to_string())).map_err(SyncError::Local)
+}
+
+/// Returns the link if it still copies a registry, although all its topics are promoted.
+pub(crate) fn finished_link<'a>(image: &'a Image, name: &str) -> Option<&'a Arc<Link>> {
+    let mut topics = image.mirrors.topics_of(name).peekable();
+    let is_promoted = topics.peek().is_some() && topics.all(|(_, topic)| topic.is_promoted());
+    image.mirrors.links.get(name).filter(|link| is_promoted && link.settings.schemas().is_some())
+}
+
+/// Ends the copying once all topics of the link are promoted, so that this registry takes changes. Returns whether it
+/// has.
+pub async fn end_if_promoted(context: &SyncContext, name: &str) -> Result<bool, SyncError> {
+    let image = context.quorum.image();
+    let Some(link) = finished_link(&image, name) else { return Ok(false) };
+    let mut settings = link.settings.clone();
+    settings.options.remove(SCHEMAS_OPTION);
+    context
+        .submit_all(Intent::ChangeMirrors(vec![MirrorChange::AlterLink { name: name.to_string(), settings }]))
+        .await?;
+    logging::info!(
+        link = name,
+        "all topics are promoted, so the schema registry is no longer copied, and takes changes"
+    );
+    Ok(true)
+}
