@@ -15,7 +15,7 @@
 //!
 //! | services | get their facts from |
 //! |---|---|
-//! | `cluster`, `brokers`, `quorum`, `balance`, `access`, `quotas`, `configs` | the image; changes go to the controller |
+//! | `cluster`, `brokers`, `quorum`, `balance`, `access`, `quotas`, `configs`, `schemas` | the image; the controller |
 //! | `topics`, `records`, `reassignments`, `moves` | the image, and the replicas of partitions |
 //! | `groups`, `transactions` | coordinators and leaders, on this node or on others |
 //! | `mirrors` | the links' sources, and the brokers that copy them |
@@ -48,6 +48,7 @@ mod reassignments;
 mod records;
 mod recovery;
 mod router;
+mod schemas;
 pub mod server;
 mod stop_check;
 mod topics;

@@ -6,6 +6,7 @@ mod mirrors;
 mod queues;
 mod replicas;
 mod requests;
+mod schemas;
 mod tiering;
 mod top;
 
@@ -101,6 +102,7 @@ impl Metrics {
         mirrors::write(&page, &self.parts.mirror_copier, &image);
         highwater_quota::counts::write(&page);
         image.access.note_usage();
+        schemas::write(&page, &self.parts.registry, self.parts.quorum.stale_ms().is_none());
         highwater_telemetry::limits::write(&page);
         write_quorum(&page, &self.parts.quorum.status(), self.parts.quorum.stale_ms());
         match process::usage() {

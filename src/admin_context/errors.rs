@@ -10,6 +10,7 @@ use highwater_metadata::intent::{IntentError, SubmitError};
 use highwater_metadata::voters::request::VoterError;
 use highwater_mirror::cutover::CutoverError;
 use highwater_quota::entity::InvalidQuota;
+use highwater_registry::error::{ErrorKind, RegistryError};
 use highwater_replica::deletion::TopicRefusal;
 use highwater_replica::error::PartitionError;
 use highwater_replica::produce::checks::Refusal;
@@ -52,6 +53,21 @@ pub fn of_transaction(id: &str, error: TransactionError) -> Status {
         _ => Code::Unavailable,
     };
     Status::new(code, format!("'{id}': {error}"))
+}
+
+pub fn of_registry(error: RegistryError) -> Status {
+    use ErrorKind::*;
+    let code = match error.kind {
+        NoSubject | NoVersion | NoSchema | NoConfig | NoMode => Code::NotFound,
+        InvalidSchema | InvalidVersion | InvalidConfig | InvalidMode | InvalidSubject | InvalidRules | TooLarge => {
+            Code::InvalidArgument
+        }
+        SubjectDeleted | SubjectNotDeleted | VersionDeleted | VersionNotDeleted => Code::FailedPrecondition,
+        NotPermitted | Referenced | ContextNotEmpty | Incompatible => Code::FailedPrecondition,
+        Denied => Code::PermissionDenied,
+        Unavailable => Code::Unavailable,
+    };
+    Status::new(code, error.message)
 }
 
 /// Translates a topic's refusal of a single record.

@@ -12,6 +12,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, SubmitError};
 use highwater_metadata::quorum::Quorum;
 use highwater_mirror::sync::copier::Copier;
+use highwater_registry::Registry;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_security::tls::node::NodeTls;
 use highwater_share::manager::Shares;
@@ -55,6 +56,7 @@ pub struct AdminParts {
     pub health_facts_of: HealthFactsLookup,
     pub own_health_facts: HealthFactsSource,
     pub mirror_copier: Copier,
+    pub registry: Registry,
     pub shares: LocalShares,
     pub transactions: LocalTransactions,
     pub quorum: Quorum,

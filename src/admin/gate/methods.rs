@@ -128,6 +128,11 @@ fn listed(path: &str) -> Option<Method> {
         "Groups/Describe" => read(Viewer, fields!(DescribeGroupRequest: name)),
         // The text of a search stays out of the audit log, because it may be part of a record.
         "Records/List" => read(Viewer, fields!(ListRecordsRequest: topic)),
+        "Schemas/List" | "Schemas/Export" => read(Viewer, None),
+        "Schemas/Describe" => read(Viewer, fields!(DescribeSubjectRequest: subject)),
+        "Schemas/Find" => read(Viewer, fields!(FindSchemaRequest: subject, id)),
+        "Schemas/Check" => read(Viewer, Some(registration)),
+        "Schemas/DescribeSettings" => read(Viewer, fields!(DescribeSchemaSettingsRequest: scope)),
         "Transactions/Describe" => read(Viewer, fields!(DescribeTransactionRequest: transactional_id)),
 
         "Users/List" | "Acls/List" => read(Operator, None),
@@ -139,6 +144,10 @@ fn listed(path: &str) -> Option<Method> {
         "Topics/CreatePartitions" => change(Operator, fields!(CreatePartitionsRequest: topic, count, validate_only)),
         "Topics/ElectLeaders" => change(Operator, fields!(ElectLeadersRequest: topic, unclean)),
         "Records/Send" => change(Operator, fields!(SendRecordRequest: topic, partition)),
+        "Schemas/Register" => change(Operator, Some(registration)),
+        "Schemas/Delete" => change(Operator, fields!(DeleteSubjectRequest: subject, version, permanent)),
+        "Schemas/AlterSettings" => change(Operator, fields!(AlterSchemaSettingsRequest: scope, config, mode, force)),
+        "Schemas/Import" => change(Operator, Some(schema_import)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
         "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name, give_up_dead_letters)),
         "Transactions/Abort" => change(Operator, fields!(AbortTransactionRequest: topic, partition, start_offset)),
@@ -213,6 +222,17 @@ fn reassignments(bytes: &[u8]) -> Option<Value> {
     Some(json!({ "count": changes.len(), "moves": Value::from_iter(changes.iter().take(ITEMS_MAX).map(show)) }))
 }
 
+fn registration(bytes: &[u8]) -> Option<Value> {
+    Some(json!({ "subject": RegisterSchemaRequest::decode(bytes).ok()?.schema.unwrap_or_default().subject }))
+}
+
+fn schema_import(bytes: &[u8]) -> Option<Value> {
+    let ImportSchemasRequest { versions, scopes, dry_run, .. } = Message::decode(bytes).ok()?;
+    let subjects = std::collections::BTreeSet::from_iter(versions.iter().map(|one| one.subject.as_str()));
+    let subjects = Value::from_iter(subjects.into_iter().take(ITEMS_MAX));
+    Some(json!({ "versions": versions.len(), "subjects": subjects, "settings": scopes.len(), "dry_run": dry_run }))
+}
+
 fn tier_repair(bytes: &[u8]) -> Option<Value> {
     let RepairTierRequest { topic, deep, skip } = Message::decode(bytes).ok()?;
     let show = |one: &TierRange| format!("{}-{} {}..{}", one.topic, one.partition, one.start, one.end);
@@ -239,12 +259,16 @@ fn link_reversal(bytes: &[u8]) -> Option<Value> {
 
 /// The credentials are only the name of a file. An address that is a URL with a password is refused, and left out here.
 fn link_settings(settings: MirrorSettings) -> Value {
-    let MirrorSettings { mut source, topics, exclude_topics, groups, credentials, skip_acls, .. } = settings;
+    let MirrorSettings { mut source, topics, exclude_topics, groups, credentials, skip_acls, schemas, .. } = settings;
     source.retain(|address| !address.contains('@'));
-    json!({
+    let mut object = json!({
         "source": source, "topics": topics, "exclude_topics": exclude_topics, "groups": groups,
         "credentials": credentials, "skip_acls": skip_acls,
-    })
+    });
+    if let Some(schemas) = schemas.filter(|url| !url.contains('@')) {
+        object["schemas"] = schemas.into();
+    }
+    object
 }
 
 fn offset_reset(bytes: &[u8]) -> Option<Value> {

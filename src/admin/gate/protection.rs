@@ -63,7 +63,6 @@ fn guards_other_ports(config: &NodeConfig) -> bool {
     AclSettings::of(config).is_some()
         || config.tls.between_nodes != BetweenNodes::Off
         || config
-            .kafka_listeners
-            .iter()
+            .client_listeners()
             .any(|listener| listener.protocol.has_sasl() || listener.client_auth != ClientAuth::None)
 }

@@ -2,13 +2,13 @@
 
 use super::body::peek_message;
 use super::callers::{Caller, Credential};
-use super::connections::ConnectionInfo;
 use super::console_call::ConsoleCall;
 use super::methods::{self, Effect, Method};
 use super::protection::Protection;
 use crate::router::{self, AdminRouter};
 use highwater_admin_api::role::{CallerRole, Role};
 use highwater_admin_context::audit_notes::{RefusedItems, StreamResult};
+use highwater_platform::tls::connections::ConnectionInfo;
 use highwater_security::audit::entry::{Class, Entry};
 use serde_json::json;
 use std::convert::Infallible;

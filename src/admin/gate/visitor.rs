@@ -1,7 +1,6 @@
 //! Lets the console call the admin API in the name of a browser. The calls pass the gate like those from the network.
 
 use super::callers::{Caller, Credential};
-use super::connections::ConnectionInfo;
 use super::console_call::ConsoleCall;
 use super::methods;
 use super::service::Gate;
@@ -10,6 +9,7 @@ use highwater_admin_api::role::Role;
 use highwater_admin_context::errors;
 use highwater_admin_context::nodes::LARGE_RESPONSE_BYTES_MAX;
 use highwater_admin_context::raw_codec::RawCodec;
+use highwater_platform::tls::connections::ConnectionInfo;
 use highwater_security::audit::entry::{Class, Entry};
 use serde_json::{Value, json};
 use tonic::Status;

@@ -1,7 +1,10 @@
 //! Turns a stored record into a message of bounded size.
 
-use highwater_proto::admin::{Record, RecordHeader};
+use super::query::Query;
+use highwater_proto::admin::{DecodedData, Record, RecordHeader};
 use highwater_records::record;
+use highwater_registry::readable::Decoded;
+use highwater_schema::framing::Part;
 
 const HEADERS_MAX: usize = 256;
 /// An empty header takes two bytes in a batch, and far more in memory.
@@ -10,9 +13,9 @@ const HEADER_KEY_BYTES_MAX: usize = 1_024;
 /// The headers of one record share this many bytes, or those of one field if that is more.
 const HEADERS_BYTES_MIN: usize = 64 << 10;
 
-/// Without `field_bytes_max` nothing is cut but the headers beyond [`WHOLE_HEADERS_MAX`].
-pub(crate) fn of(partition: i32, record: &record::Record<'_>, field_bytes_max: Option<usize>) -> Record {
-    let (field_bytes_max, headers_max, key_bytes_max) = match field_bytes_max {
+/// Without the query's `field_bytes_max` nothing is cut but the headers beyond [`WHOLE_HEADERS_MAX`].
+pub(crate) fn of(partition: i32, record: &record::Record<'_>, query: &Query) -> Record {
+    let (field_bytes_max, headers_max, key_bytes_max) = match query.field_bytes_max {
         Some(bytes) => (bytes, HEADERS_MAX, HEADER_KEY_BYTES_MAX),
         None => (usize::MAX, WHOLE_HEADERS_MAX, usize::MAX),
     };
@@ -44,5 +47,19 @@ pub(crate) fn of(partition: i32, record: &record::Record<'_>, field_bytes_max: O
         key_bytes: length(record.key),
         value_bytes: length(record.value),
         headers_cut,
+        decoded_key: query.decode(record, Part::Key).map(|key| decoded(key, field_bytes_max)),
+        decoded_value: query.decode(record, Part::Value).map(|value| decoded(value, field_bytes_max)),
+    }
+}
+
+fn decoded(Decoded { schema, json }: Decoded, bytes_max: usize) -> DecodedData {
+    let (json, problem) = json.map_or_else(|problem| (String::new(), problem), |json| (json, String::new()));
+    DecodedData {
+        subject: schema.subject.to_string(),
+        version: schema.version,
+        id: schema.id,
+        json_bytes: u32::try_from(json.len()).unwrap_or(u32::MAX),
+        json: json[..json.floor_char_boundary(bytes_max)].into(),
+        problem,
     }
 }

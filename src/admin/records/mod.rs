@@ -1,7 +1,7 @@
 //! The service `Records`: lists pages of a topic's committed records, and sends single records.
 //!
 //! ```text
-//! service ─→ query: checks a request, and finds where each partition starts
+//! service ─→ query: checks a request, finds where each partition starts, and matches records with filter
 //!    ├→ local partitions ─→ scan: reads one partition ─→ message: cuts a record to size ─┐
 //!    ├→ the same call on other leaders ─→ leaders: their failures ───────────────────────┴→ page: merges by time
 //!    └→ send: the checks of a produce, the append, the wait for the in-sync replicas
@@ -9,6 +9,7 @@
 //!
 //! The nodes keep no state between calls: a response holds the cursors from which the next call continues.
 
+mod filter;
 mod leaders;
 mod local;
 mod message;

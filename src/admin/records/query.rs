@@ -1,7 +1,12 @@
 //! A checked request for a page of records.
 
+use super::filter::Filter;
 use highwater_proto::admin::ListRecordsRequest;
 use highwater_records::record::Record;
+use highwater_registry::readable::Decoded;
+use highwater_registry::view::View;
+use highwater_schema::framing::Part;
+use highwater_schema::json::Json;
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -20,6 +25,9 @@ pub(crate) struct Query {
     /// `None` for a whole record.
     pub field_bytes_max: Option<usize>,
     search: Option<Regex>,
+    filter: Filter,
+    /// The registry and the topic's name, if records are decoded.
+    schemas: Option<(View, String)>,
     cursors: BTreeMap<i32, i64>,
     /// The start of partitions without a cursor.
     start: Start,
@@ -49,6 +57,8 @@ impl Query {
             field_bytes_max: (!request.whole)
                 .then(|| bounded(request.field_bytes_max, FIELD_BYTES_DEFAULT, FIELD_BYTES_MAX)),
             search: (!request.search.is_empty()).then(|| pattern(&request.search)).transpose()?,
+            filter: Filter::parse(&request.filter).map_err(Status::invalid_argument)?,
+            schemas: None,
             cursors: request.cursors.iter().map(|cursor| (cursor.partition, cursor.offset)).collect(),
             start: match (request.offset, request.time_ms) {
                 (Some(offset), _) => Start::Offset(offset),
@@ -62,17 +72,52 @@ impl Query {
         self.cursors.get(&partition).map_or(self.start, |offset| Start::Offset(*offset))
     }
 
-    /// Tells whether the search finds its text in the record, before any cut. Without a search, all records match.
+    pub(crate) fn with_schemas(self, view: View, topic: &str) -> Query {
+        Query { schemas: Some((view, topic.to_string())), ..self }
+    }
+
+    /// Returns `None` if records are not decoded, or if this part names no known schema.
+    pub(crate) fn decode(&self, record: &Record<'_>, part: Part) -> Option<Decoded> {
+        let (view, topic) = self.schemas.as_ref()?;
+        view.decode(topic, part, bytes_of(record, part)?, record.raw_headers())
+    }
+
+    /// Tells whether also those records are decoded that are not listed.
+    pub(crate) fn decodes_all(&self) -> bool {
+        self.schemas.is_some() && (self.search.is_some() || !self.filter.is_empty())
+    }
+
+    /// Tells whether the record has the search's text and passes the filter, before any cut.
     pub(crate) fn matches(&self, record: &Record<'_>) -> bool {
-        let Some(search) = &self.search else { return true };
-        let headers = record.headers().flat_map(|(key, value)| [Some(key.as_bytes()), value]);
-        [record.key, record.value].into_iter().chain(headers).flatten().any(|bytes| search.is_match(bytes))
+        if self.search.is_none() && self.filter.is_empty() {
+            return true;
+        }
+        let [key, value] =
+            Part::BOTH.map(|part| std::cell::LazyCell::new(move || self.decode(record, part)?.json.ok()));
+        let has_text = |search: &Regex| {
+            let headers = record.headers().flat_map(|(key, value)| [Some(key.as_bytes()), value]);
+            [record.key, record.value].into_iter().chain(headers).flatten().any(|bytes| search.is_match(bytes))
+                || [&key, &value]
+                    .into_iter()
+                    .any(|json| json.as_ref().is_some_and(|json| search.is_match(json.as_bytes())))
+        };
+        // A part that is only text counts as a string.
+        let json = |decoded: &Option<String>, part| {
+            let text = decoded.as_deref().or_else(|| str::from_utf8(bytes_of(record, part)?).ok())?;
+            Some(Json::parse(text).unwrap_or_else(|_| Json::Text(text.to_string())))
+        };
+        self.search.as_ref().is_none_or(has_text)
+            && self.filter.passes(|| json(&key, Part::Key), || json(&value, Part::Value))
     }
 
     /// Tells whether a record of `time_ms` is listed before one of `other_ms` from another partition.
     pub(crate) fn comes_before(&self, time_ms: i64, other_ms: i64) -> bool {
         if self.forward { time_ms < other_ms } else { time_ms > other_ms }
     }
+}
+
+fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> {
+    if part == Part::Key { record.key } else { record.value }
 }
 
 /// Returns a pattern for the text's bytes, in any ASCII letter case.

@@ -12,7 +12,7 @@ use highwater_records::record::{Record, Records};
 use highwater_replica::error::PartitionError;
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The bytes that one read asks for. A larger batch is still read whole.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
@@ -33,6 +33,9 @@ pub(crate) struct Scan<'a> {
     /// The scan stops at this time, but not before it has made progress.
     pub until: Instant,
 }
+
+/// The time beyond a scan's own in which it finishes a batch. A few bytes can decode to megabytes.
+const DECODING_OVERTIME: Duration = Duration::from_secs(3);
 
 /// The scan has stopped at this cursor, before a record that the page has no space for.
 type Stop = ControlFlow<i64>;
@@ -162,6 +165,14 @@ impl Scan<'_> {
                 break;
             }
             if record.offset.0 >= wanted.start {
+                if query.decodes_all() && clock::now() > self.until + DECODING_OVERTIME {
+                    let (partition, first) = (self.partition, record.offset);
+                    page.add_problem(format!(
+                        "partition {partition}: skipped a batch from offset {first} on, because it takes too long \
+                         to decode"
+                    ));
+                    break;
+                }
                 page.scanned += 1;
                 found.extend(query.matches(&record).then_some(record));
                 if !query.forward && found.len() > query.limit + 1 {
@@ -174,7 +185,7 @@ impl Scan<'_> {
             {
                 return Ok(Stop::Break(record.offset.0 + i64::from(!query.forward)));
             }
-            page.push(message::of(self.partition, &record, query.field_bytes_max));
+            page.push(message::of(self.partition, &record, query));
         }
         Ok(Stop::Continue(()))
     }

@@ -1,6 +1,8 @@
 //! Appends one record as a produce with acks=all would.
 
+use bytes::Bytes;
 use highwater_admin_context::errors;
+use highwater_config::schemas::Validation;
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::topics::Topic;
 use highwater_platform::{clock, random};
@@ -8,11 +10,16 @@ use highwater_proto::admin::SendRecordRequest;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::partitioner::partition_of;
 use highwater_records::validate::ValidBatches;
+use highwater_registry::Registry;
+use highwater_registry::error::ErrorKind;
+use highwater_registry::names::qualified;
+use highwater_registry::validation::{self, BATCH_BYTES_MAX};
 use highwater_replica::error::PartitionError;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
 use highwater_replica::produce::topic_rules::ProduceRules;
 use highwater_replica::request::HighWatermarkWait;
+use highwater_schema::bounds::Steps;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -36,6 +43,53 @@ pub(crate) fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
         }
     };
     i32::try_from(chosen).unwrap_or(0)
+}
+
+/// Replaces the JSON of a key or a value that has a subject by its stored form.
+pub(crate) async fn encode(registry: &Registry, request: SendRecordRequest) -> Result<SendRecordRequest, Status> {
+    if request.key_subject.is_empty() && request.value_subject.is_empty() {
+        return Ok(request);
+    }
+    registry.refresh().await;
+    let encoding = registry.read(move |view| {
+        let encoded = |noun: &str, subject: &str, json: &Option<Vec<u8>>| match json {
+            Some(json) if !subject.is_empty() => match view.encode(&qualified("", subject), json) {
+                Err(error) => Err(error.kind.because(format!("the {noun} was not sent: {error}"))),
+                encoded => encoded.map(Some),
+            },
+            other => Ok(other.clone()),
+        };
+        let (key, value) = (
+            encoded("key", &request.key_subject, &request.key)?,
+            encoded("value", &request.value_subject, &request.value)?,
+        );
+        Ok(SendRecordRequest {
+            key,
+            value,
+            key_subject: String::new(),
+            value_subject: String::new(),
+            ..request.clone()
+        })
+    });
+    encoding.await.map_err(errors::of_registry)
+}
+
+/// Fails unless the record fits the schemas that its topic demands.
+pub(crate) async fn check_schemas(
+    registry: &Registry,
+    topic: String,
+    demands: Validation,
+    batch: Bytes,
+) -> Result<(), Status> {
+    let checking = registry.read(move |view| {
+        let checked = validation::check(view, (&topic, demands), &batch, BATCH_BYTES_MAX, &mut Steps::for_bytes(0));
+        let refusal = checked
+            .map_or_else(|error| Some(error.to_string()), |misfits| Some(misfits.listed.first()?.reason.to_string()));
+        refusal.map_or(Ok(()), |reason| {
+            Err(ErrorKind::InvalidSchema.because(format!("the topic refuses the record, because {reason}")))
+        })
+    });
+    checking.await.map_err(errors::of_registry)
 }
 
 /// Builds the record's batch and checks it by the topic's rules. Blocks, because the topic may ask for compression.

@@ -11,6 +11,7 @@ use highwater_admin_context::parts::AdminParts;
 use highwater_group::topic::is_internal;
 use highwater_ids::*;
 use highwater_metadata::image::topics::Topic;
+use highwater_metadata::levels::Feature;
 use highwater_proto::admin::records_server::Records;
 use highwater_proto::admin::{ListRecordsRequest, ListRecordsResponse, SendRecordRequest, SendRecordResponse};
 use highwater_proto::rpc;
@@ -42,7 +43,15 @@ impl Records for RecordsService {
     async fn list(&self, request: Request<ListRecordsRequest>) -> Reply<ListRecordsResponse> {
         let (_call, request, image) = (self.admit()?, request.into_inner(), self.parts.image());
         let topic = errors::find_topic(&image, &request.topic)?;
-        let query = Arc::new(Query::of(&request)?);
+        let mut query = Query::of(&request)?;
+        if !request.filter.is_empty() {
+            // A leader of an older release would ignore the filter.
+            image.require(Feature::Schemas).map_err(|error| Status::failed_precondition(error.to_string()))?;
+        }
+        if request.decode || !request.filter.is_empty() {
+            query = query.with_schemas(self.parts.registry.view(), &topic.name);
+        }
+        let query = Arc::new(query);
         let busy = |_| Status::resource_exhausted(format!("{WHOLE_CALLS_MAX} whole records are being read; try again"));
         let _whole_call = request.whole.then(|| self.whole_calls.try_acquire()).transpose().map_err(busy)?;
         let by_leader = self.partitions_by_leader(topic, &request)?;
@@ -64,6 +73,7 @@ impl Records for RecordsService {
             )));
         }
         let topic = errors::find_topic(&image, &request.topic)?;
+        let request = send::encode(&self.parts.registry, request).await?;
         let partition = request.partition.unwrap_or_else(|| send::choose_partition(topic, request.key.as_deref()));
         let leader = leader_of(topic, partition)?
             .ok_or_else(|| Status::unavailable(format!("partition {partition} has no leader; nothing was written")))?;
@@ -75,6 +85,9 @@ impl Records for RecordsService {
         let rules = self.topic_rules.of(&image, topic, &self.parts.config.kafka, self.parts.me());
         let prepared = self.workers.run(move || send::prepare(&request, rules)).await?;
         let batch = prepared.map_err(|refusal| errors::of_refusal(&refusal))?;
+        if rules.schemas.is_on() {
+            send::check_schemas(&self.parts.registry, topic.name.clone(), rules.schemas, batch.bytes.clone()).await?;
+        }
         let offset =
             send::append(&self.parts.local_partitions, TopicPartition::new(topic.id, partition), &batch).await?;
         Ok(Response::new(SendRecordResponse { partition, offset }))

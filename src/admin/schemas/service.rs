@@ -1,0 +1,134 @@
+//! Answers the calls.
+
+use super::views;
+use highwater_admin_context::errors::{self, Reply};
+use highwater_admin_context::parts::AdminParts;
+use highwater_proto::admin::schemas_server::Schemas;
+use highwater_proto::admin::*;
+use highwater_proto::metadata::SchemasChange;
+use highwater_registry::content::Entry;
+use highwater_registry::copy::{Copied, CopyReport, Origin};
+use highwater_registry::error::{ErrorKind, Outcome};
+use highwater_registry::names::{Version, qualified};
+use highwater_registry::settings::{self, Mode};
+use highwater_registry::view::{Shown, View};
+use highwater_registry::{deletion, messages, register};
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+pub(crate) struct SchemasService {
+    pub parts: Arc<AdminParts>,
+}
+
+impl Schemas for SchemasService {
+    async fn list(&self, request: Request<ListSubjectsRequest>) -> Reply<ListSubjectsResponse> {
+        self.read(request, views::list).await
+    }
+
+    async fn describe(&self, request: Request<DescribeSubjectRequest>) -> Reply<DescribeSubjectResponse> {
+        self.read(request, views::describe).await
+    }
+
+    async fn find(&self, request: Request<FindSchemaRequest>) -> Reply<FindSchemaResponse> {
+        self.read(request, views::find).await
+    }
+
+    async fn check(&self, request: Request<RegisterSchemaRequest>) -> Reply<CheckSchemaResponse> {
+        self.read(request, |view, request| {
+            let mut request = registration(request.clone())?;
+            request.subject = view.resolve_alias(&request.subject);
+            Ok(CheckSchemaResponse {
+                breaks: register::test(view, &request, None)?,
+                known_version: register::lookup(view, &request, Shown::Live).ok().map(|found| found.version),
+                compatibility: view.config(&request.subject).level().to_string(),
+                is_new_subject: view.check_subject(&request.subject, Shown::Live).is_err(),
+            })
+        })
+        .await
+    }
+
+    async fn register(&self, request: Request<RegisterSchemaRequest>) -> Reply<RegisterSchemaResponse> {
+        let (registry, request) =
+            (&self.parts.registry, registration(request.into_inner()).map_err(errors::of_registry)?);
+        let (found, is_new) = registry.register(request, |_, _, _| Ok(())).await.map_err(errors::of_registry)?;
+        let entry = registry.read(move |view| view.entry(&found)).await.map_err(errors::of_registry)?;
+        Ok(Response::new(RegisterSchemaResponse { schema: Some(messages::of_entry(entry)), is_new }))
+    }
+
+    async fn delete(&self, request: Request<DeleteSubjectRequest>) -> Reply<DeleteSubjectResponse> {
+        let DeleteSubjectRequest { subject, version, permanent } = request.into_inner();
+        let plan =
+            move |view: &View| deletion::plan(view, &qualified("", &subject), version.map(Version::Number), permanent);
+        let versions = self.parts.registry.change(plan).await.map_err(errors::of_registry)?;
+        Ok(Response::new(DeleteSubjectResponse { versions }))
+    }
+
+    async fn describe_settings(&self, request: Request<DescribeSchemaSettingsRequest>) -> Reply<SchemaSettingsInForce> {
+        self.read(request, |view, request| Ok(views::settings(view, &qualified("", &request.scope)))).await
+    }
+
+    async fn alter_settings(&self, request: Request<AlterSchemaSettingsRequest>) -> Reply<SchemaSettingsInForce> {
+        let scope = qualified("", &request.get_ref().scope);
+        let (request, changed) = (request.into_inner(), scope.clone());
+        let plan = move |view: &View| Ok((plan_settings(view, &changed, &request)?, ()));
+        self.parts.registry.change(plan).await.map_err(errors::of_registry)?;
+        Ok(Response::new(views::settings(&self.parts.registry.view(), &scope)))
+    }
+
+    async fn import(&self, request: Request<ImportSchemasRequest>) -> Reply<ImportSchemasResponse> {
+        let ImportSchemasRequest { versions, scopes, highest_id, dry_run } = request.into_inner();
+        let mut copied = Copied { highest_id, ..Copied::default() };
+        messages::add_all(&mut copied, versions, scopes).map_err(errors::of_registry)?;
+        let report =
+            self.parts.registry.copy(Arc::new(copied), Origin::Import, dry_run).await.map_err(errors::of_registry)?;
+        let CopyReport { copied, present, settings, conflicts, conflict_count, warnings } = report;
+        Ok(Response::new(ImportSchemasResponse { copied, present, settings, conflict_count, conflicts, warnings }))
+    }
+
+    async fn export(&self, request: Request<ExportSchemasRequest>) -> Reply<ExportSchemasResponse> {
+        // A node without a quorum may lack schemas, and an export that misses some is no export.
+        if request.get_ref().from.is_none() {
+            self.parts.registry.proven_view().await.map_err(errors::of_registry)?;
+        }
+        self.read(request, views::export).await
+    }
+}
+
+impl SchemasService {
+    async fn read<R: Send + Sync + 'static, T: Send + 'static>(
+        &self,
+        request: Request<R>,
+        read: fn(&View, &R) -> Outcome<T>,
+    ) -> Result<Response<T>, Status> {
+        let (registry, request) = (&self.parts.registry, request.into_inner());
+        registry.refresh().await;
+        registry.read(move |view| read(view, &request)).await.map(Response::new).map_err(errors::of_registry)
+    }
+}
+
+fn registration(request: RegisterSchemaRequest) -> Outcome<register::Request> {
+    let Entry { subject, content, .. } = messages::to_entry(request.schema.unwrap_or_default())?;
+    let (subject, entry) = (qualified("", &subject.unwrap_or_default()), Entry { content, ..Entry::default() });
+    Ok(register::Request { subject, entry, normalizes: request.normalize })
+}
+
+/// A request that ends a read-only mode may change the config too.
+fn plan_settings(view: &View, scope: &str, request: &AlterSchemaSettingsRequest) -> Outcome<SchemasChange> {
+    let mode =
+        request.mode.as_ref().map(|name| (!name.is_empty()).then(|| Mode::parse(name)).transpose()).transpose()?;
+    let of_mode = mode.map(|mode| settings::plan_mode(view, scope, mode, request.force)).transpose()?;
+    if request.config.is_empty() {
+        return of_mode
+            .ok_or_else(|| ErrorKind::InvalidConfig.because("The request changes neither the config nor the mode."));
+    }
+    let fields = serde_json::from_str(&request.config)
+        .map_err(|error| ErrorKind::InvalidConfig.because(format!("Invalid config: {error}")))?;
+    let of_config = settings::plan_config(view, scope, Some(&fields)).or_else(|error| match &of_mode {
+        Some(change) => settings::plan_config(&view.after(change)?, scope, Some(&fields)),
+        None => Err(error),
+    })?;
+    Ok(match of_mode {
+        Some(first) => SchemasChange { edits: [first.edits, of_config.edits].concat(), ..first },
+        None => of_config,
+    })
+}
