@@ -19,7 +19,7 @@ Sentences:
   USER        alice, User:alice, everyone
   OPERATIONS  read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action,
               idempotent-write, create-tokens, describe-tokens; several with `and`; or: do anything with
-  RESOURCE    topic NAME, topics starting with PREFIX, all topics; the same for group, transactional-id,
+  RESOURCE    topic NAME, topics starting with PREFIX, all topics; the same for group, subject, transactional-id,
               delegation-token and user; or: the cluster
 
 Examples:

@@ -247,6 +247,10 @@ pub(crate) fn call_error_or_upgrade(status: Status, advice: &'static str) -> any
     if status.code() == Code::Unimplemented { anyhow::anyhow!(advice) } else { call_error(status) }
 }
 
+pub(crate) fn schema_error(status: Status) -> anyhow::Error {
+    call_error_or_upgrade(status, "this node's release has no schema registry; upgrade the cluster")
+}
+
 /// Declares for each service the type of its client, and the method of [`ClusterAccess`] that connects one.
 macro_rules! services {
     ($($method:ident: $module:ident::$client:ident, $response_bytes_max:expr;)*) => {$(
@@ -271,6 +275,7 @@ services! {
     moves: moves_client::MovesClient, MESSAGE_BYTES_MAX;
     quorum: quorum_client::QuorumClient, MESSAGE_BYTES_MAX;
     quotas: quotas_client::QuotasClient, MESSAGE_BYTES_MAX;
+    schemas: schemas_client::SchemasClient, 4 * MESSAGE_BYTES_MAX;
     tier: tier_client::TierClient, MESSAGE_BYTES_MAX;
     topics: topics_client::TopicsClient, MESSAGE_BYTES_MAX;
     transactions: transactions_client::TransactionsClient, MESSAGE_BYTES_MAX;

@@ -10,6 +10,7 @@ use self::in_share_group::{Acknowledgement, ShareConsumer};
 use self::printer::Printer;
 use super::cluster_access::ClusterAccess;
 use super::output::Format;
+use super::record_schemas::Decoder;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use highwater_client::consumer::{Start, start_offsets};
@@ -37,7 +38,7 @@ const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 Examples:
   highwater consume orders
   highwater consume orders --from-beginning --until-end | wc -l
-  highwater consume orders --last 10
+  highwater consume orders --last 10 --decode
   highwater consume orders --since 15m --until-end
   highwater consume orders --group billing --from-beginning
   highwater consume jobs --share workers --max 1
@@ -85,6 +86,9 @@ pub struct Consume {
     /// Print each record's key and this text before its value
     #[arg(long, short = 'k', value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Print keys and values that name a schema of the registry as JSON
+    #[arg(long, short = 'd')]
+    decode: bool,
 }
 
 pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -114,6 +118,9 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
         (None, None) => Start::Latest,
     };
     let (mut printer, until_end) = (Printer::new(format, consume.key_separator, consume.max), consume.until_end);
+    if consume.decode {
+        printer.decoder = Some(Decoder::open(access, &consume.topic).await?);
+    }
     if let Some(group) = &consume.group {
         return GroupConsumer { member: Member::new(&metadata, group), metadata, printer, start, until_end }
             .run()
@@ -128,7 +135,7 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
         Some(count) => {
             let (records, ends) = last::find(&metadata, &partitions, usize::try_from(count)?).await?;
             for (partition, record) in records {
-                printer.add(partition, &record);
+                printer.add(partition, &record).await?;
             }
             printer.flush().await?;
             if until_end {

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! acl, balance, broker, client_metrics, cluster, ─┐
-//! group, mirror, quorum, quota, tier, topic,      ├→ cluster_access ─→ admin port (gRPC)
-//! txn, user; doctor also dials the Kafka ports   ─┘
+//! group, mirror, quorum, quota, schema, tier,     ├→ cluster_access ─→ admin port (gRPC)
+//! topic, txn, user; doctor also dials Kafka ports ┘
 //! produce, consume, group redrive ─→ highwater_client ─→ Kafka port
 //! log, security, profile ─→ files on this machine
 //! ```
@@ -52,6 +52,8 @@ pub mod quota;
 mod reassignments;
 pub mod record_bytes;
 mod record_json;
+mod record_schemas;
+pub mod schema;
 pub mod security;
 mod staleness;
 pub mod tier;

@@ -3,11 +3,13 @@
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
 use super::record_json;
+use super::record_schemas::Encoder;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::Args;
 use highwater_client::metadata::Metadata;
 use highwater_client::producer::{Acks, Options, Producer, RecordToSend};
+use highwater_schema::framing::Part;
 use serde_json::json;
 use std::io::{self, BufRead, Read};
 use std::time::Duration;
@@ -34,6 +36,7 @@ const JSON_LINE_BYTES_MAX: usize = 64 << 20;
 Examples:
   echo 'a book' | highwater produce orders
   printf 'alice:a book\\nbob:a pen\\n' | highwater produce orders --key-separator :
+  echo '{\"id\": 1, \"item\": \"a book\"}' | highwater produce orders --subject orders-value
   seq 1 100000 | highwater produce numbers --acks 1
   highwater consume orders --from-beginning --until-end -o json | highwater produce copy --json")]
 pub struct Produce {
@@ -54,9 +57,51 @@ pub struct Produce {
     /// The acks that a record needs
     #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
     acks: Acks,
+    /// Take each value as JSON, and write it in the format of this subject's latest schema; blank lines are skipped
+    #[arg(long, short = 's', value_name = "NAME", conflicts_with = "raw")]
+    subject: Option<String>,
+    /// The same for each key; needs --key-separator or --json
+    #[arg(long, value_name = "NAME", conflicts_with = "raw")]
+    key_subject: Option<String>,
+    /// The Protobuf message of the values [default: the first of the schema]
+    #[arg(long, value_name = "NAME", requires = "subject")]
+    message: Option<String>,
+}
+
+impl Produce {
+    async fn encoders(&self, access: &ClusterAccess) -> anyhow::Result<Vec<Encoder>> {
+        let has_keys = self.json || self.key_separator.as_ref().is_some_and(|separator| !separator.is_empty());
+        ensure!(self.key_subject.is_none() || has_keys, "--key-subject needs --key-separator or --json");
+        let mut encoders = Vec::new();
+        for (part, subject, message) in
+            [(Part::Key, &self.key_subject, None), (Part::Value, &self.subject, self.message.clone())]
+        {
+            if let Some(subject) = subject {
+                encoders.push(Encoder::open(access, part, subject, message).await?);
+            }
+        }
+        Ok(encoders)
+    }
+
+    /// Returns the record of a line, or `None` for a blank line that is skipped.
+    fn parse(&self, line: Vec<u8>, partitions: usize, encoders: &[Encoder]) -> anyhow::Result<Option<RecordToSend>> {
+        let (parts, partitions) =
+            (Vec::from_iter(encoders.iter().map(|encoder| encoder.part)), self.keep_partitions.then_some(partitions));
+        let mut parsed = match self.json {
+            _ if !parts.is_empty() && line.trim_ascii().is_empty() => None,
+            true if parts.is_empty() => json_record(&line, partitions)?,
+            true => json_record(record_json::quote_decoded(&line, &parts)?.as_bytes(), partitions)?,
+            false => record(line, self.key_separator.as_deref())?,
+        };
+        if let Some(record) = &mut parsed {
+            encoders.iter().try_for_each(|encoder| encoder.encode(record))?;
+        }
+        Ok(parsed)
+    }
 }
 
 pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
+    let encoders = produce.encoders(access).await?;
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &produce.topic);
     let partitions = metadata.partitions(TOPIC_DEADLINE).await?;
     let options = Options { acks: produce.acks, linger: Duration::ZERO, deadline: Some(BATCH_DEADLINE) };
@@ -68,11 +113,7 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
     while let Some(line) = lines.recv().await {
         number += 1;
         let line = line.and_then(|line| if produce.raw { Ok(line) } else { text_line(line, number == 1) });
-        let parsed = line.and_then(|line| match produce.json {
-            true => json_record(&line, produce.keep_partitions.then_some(partitions)),
-            false => record(line, produce.key_separator.as_deref()),
-        });
-        match parsed {
+        match line.and_then(|line| produce.parse(line, partitions, &encoders)) {
             Ok(None) => {}
             Ok(Some(record)) => {
                 if !noting_a_long_wait(producer.send(record)).await {

@@ -1,18 +1,51 @@
 //! A record as a line of JSON: `consume -o json` writes it, and `produce --json` reads it back without loss.
 
 use super::record_bytes;
+use super::record_schemas::Decoded;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use highwater_client::consumer::ReceivedRecord;
 use highwater_client::producer::RecordToSend;
+use highwater_schema::framing::Part;
+use highwater_schema::json::Json;
 use serde_json::{Map, Value, json};
 
 const RECORD_FIELDS: [&str; 9] =
     ["key", "key_hex", "value", "value_hex", "headers", "timestamp_ms", "partition", "offset", "delivery_count"];
 const EXAMPLE: &str = r#"{"key": "alice", "value": "a book"}"#;
 
+/// Returns a record's line. A decoded key or value stands there as JSON, with the order of its fields and all its
+/// digits.
+pub(crate) fn line(partition: usize, record: &ReceivedRecord, decoded: &[Option<Decoded>; 2]) -> String {
+    let (mut object, mut more) = (write(partition, record), String::new());
+    for (name, decoded) in Part::BOTH.map(Part::name).into_iter().zip(decoded) {
+        if let (Some(Decoded { id, json }), Some(object)) = (decoded, object.as_object_mut()) {
+            object.retain(|key, _| !key.starts_with(name));
+            more += &format!(r#","{name}":{json},"{name}_schema_id":{id}"#);
+        }
+    }
+    let mut line = object.to_string();
+    line.insert_str(line.len() - 1, &more);
+    line
+}
+
+/// Turns the JSON of these parts into strings, as [`read`] takes them.
+pub(crate) fn quote_decoded(line: &[u8], parts: &[Part]) -> anyhow::Result<String> {
+    let mut json = Json::parse(str::from_utf8(line).context("is not UTF-8")?)?;
+    if let Json::Object(object) = &mut json {
+        for name in parts.iter().map(|part| part.name()) {
+            ensure!(!object.contains_key(&format!("{name}_hex")), "has `{name}_hex`, but a subject takes only JSON");
+            object.shift_remove(&format!("{name}_schema_id"));
+            if let Some(value) = object.get_mut(name).filter(|value| **value != Json::Null) {
+                *value = Json::Text(value.to_string());
+            }
+        }
+    }
+    Ok(json.to_string())
+}
+
 /// Bytes that are not text become hexadecimal digits under another name. Headers are a list, because keys may repeat.
-pub(crate) fn write(partition: usize, record: &ReceivedRecord) -> Value {
+fn write(partition: usize, record: &ReceivedRecord) -> Value {
     let with_fields = |mut object: Value, key: Option<&[u8]>, value: Option<&[u8]>| {
         record_bytes::put(&mut object, "key", key);
         record_bytes::put(&mut object, "value", value);
@@ -31,6 +64,9 @@ pub(crate) fn write(partition: usize, record: &ReceivedRecord) -> Value {
 /// Returns the record of a line, with the partition that the line names.
 pub(crate) fn read(line: &[u8]) -> anyhow::Result<RecordToSend> {
     let value: Value = serde_json::from_slice(line).context("is not JSON; each record needs a line of its own")?;
+    for (field, flag) in [("key_schema_id", "--key-subject"), ("value_schema_id", "--subject")] {
+        ensure!(value.get(field).is_none(), "is decoded; give {flag}, or leave out --decode when you consume");
+    }
     let object = fields(&value, &RECORD_FIELDS)?;
     // A forgotten value must not become a tombstone, which deletes its key.
     ensure!(object.contains_key("value") || object.contains_key("value_hex"), "has no `value`; a tombstone has null");

@@ -13,6 +13,7 @@ use highwater_records::builder::BatchBuilder;
 use highwater_records::compression::Compression;
 use highwater_records::error::RecordError;
 use highwater_records::partitioner::partition_of;
+use highwater_text::escape::escaped;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId};
@@ -292,8 +293,8 @@ impl PartitionWriter {
             let outcome = self.attempt(&request).await;
             let failure = match outcome {
                 None => "no answer from the leader".to_string(),
-                Some(code) if code == ErrorCode::MessageTooLarge.code() && records.len() > 1 => return Ok(false),
-                Some(code) => match self.leader.react(code).await {
+                Some((code, _)) if code == ErrorCode::MessageTooLarge.code() && records.len() > 1 => return Ok(false),
+                Some((code, reason)) => match self.leader.react(code).await {
                     Reaction::Done => {
                         let count = i32::try_from(records.len()).expect("a batch is small");
                         self.sequence = sequence_after(self.sequence, count);
@@ -302,7 +303,7 @@ impl PartitionWriter {
                     Reaction::AskMetadata | Reaction::Retry => errors::code_name(code),
                     Reaction::Final | Reaction::OutOfRange => {
                         anyhow::bail!(
-                            "cannot write to partition {}: {}",
+                            "cannot write to partition {}: {}{reason}",
                             self.leader.partition,
                             errors::code_name(code)
                         )
@@ -319,14 +320,16 @@ impl PartitionWriter {
         }
     }
 
-    /// Sends the request once. Returns the error code of the answer.
-    async fn attempt(&mut self, request: &ProduceRequest) -> Option<i16> {
+    /// Sends the request once. Returns the error code of the response, and its message with a colon in front.
+    async fn attempt(&mut self, request: &ProduceRequest) -> Option<(i16, String)> {
         if self.options.acks == Acks::None {
             self.leader.send(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
-            return Some(0);
+            return Some((0, String::new()));
         }
         let answer = self.leader.call(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
-        Some(answer.responses.first()?.partition_responses.first()?.error_code)
+        let partition = answer.responses.first()?.partition_responses.first()?;
+        let message = partition.error_message.as_deref().filter(|message| !message.is_empty());
+        Some((partition.error_code, message.map(|message| format!(": {}", escaped(message))).unwrap_or_default()))
     }
 
     fn request(&self, batch: Bytes) -> ProduceRequest {

@@ -247,6 +247,7 @@ fn to_json(line: &Line) -> Value {
         "node": line.node, "process": line.state, "pid": line.pid,
         "kafka_port": line.ports.kafka, "cluster_port": line.ports.cluster,
         "admin_port": line.ports.admin, "replica_port": line.ports.replica,
+        "schema_registry_port": line.ports.schemas,
         "state": line.in_cluster,
         "leaders": line.described.as_ref().map(|node| node.leaders),
         "replicas": line.described.as_ref().map(|node| node.replicas),

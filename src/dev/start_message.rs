@@ -17,11 +17,13 @@ pub(crate) fn print_json(folder: &Folder, file: &ClusterFile) -> anyhow::Result<
         let (ports, pid) = (file.ports(node), process::find(folder, node)?.map(|found| found.pid()));
         nodes.push(json!({
             "node": node, "pid": pid, "kafka_port": ports.kafka, "admin_port": ports.admin, "log": folder.log(node),
+            "schema_registry_port": ports.schemas,
         }));
     }
     output::json_line(&json!({
         "bootstrap": file.addresses(|ports| ports.kafka).join(","),
         "admin": file.addresses(|ports| ports.admin).join(","),
+        "schema_registry": file.schema_registry_url(),
         "console": console_url(file),
         "dir": folder.root,
         "client_dir": file.secure.then(|| secure::client_folder(&folder.root)),
@@ -87,11 +89,12 @@ pub(crate) fn print_text(
     }
     let victim = file.nodes.min(2);
     output::lines(format!(
-        "\nbootstrap.servers={}\n\nTry in another shell:\n  \
+        "\nbootstrap.servers={}\nschema.registry.url={}\n\nTry in another shell:\n  \
          highwater cluster watch{elsewhere}\n  \
          highwater topic create orders --partitions 6{tiered}{elsewhere}\n  \
          highwater dev kill {victim}{dir}     and then: highwater dev start {victim}{dir}\n",
-        file.addresses(|ports| ports.kafka).join(",")
+        file.addresses(|ports| ports.kafka).join(","),
+        file.schema_registry_url()
     ))?;
     output::line(if wanted.detach {
         format!("The nodes run in the background. To stop them: highwater dev stop{dir}")

@@ -9,7 +9,7 @@ use highwater_cli::cluster_access::ClusterAccess;
 use highwater_cli::options::GlobalOptions;
 use highwater_cli::{
     acl, balance, broker, client_metrics, cluster, consume, doctor, group, log, mirror, output, produce, profile,
-    quorum, quota, security, tier, topic, txn, user,
+    quorum, quota, schema, security, tier, topic, txn, user,
 };
 use highwater_kafka_tools::program::Tool;
 use std::io;
@@ -67,6 +67,8 @@ pub(crate) enum Command {
     Quorum(quorum::Quorum),
     /// Create, list, describe, configure, grow, reassign, purge and delete topics; elect their leaders
     Topic(topic::Topic),
+    /// Register, compare and move the schemas of records: Avro, Protobuf and JSON Schema
+    Schema(schema::Schemas),
     /// List, configure, drain and remove brokers
     Broker(broker::Broker),
     /// Even out replicas, bytes and leaders over the brokers
@@ -166,6 +168,7 @@ pub fn main() -> ExitCode {
             Command::Client(clients) => client_metrics::run(clients, &access, format).await,
             Command::Quorum(quorum) => quorum::run(quorum, &access, format).await,
             Command::Topic(topic) => topic::run(topic, &access, format).await,
+            Command::Schema(schemas) => schema::run(schemas, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,
             Command::Balance(balance) => balance::run(balance, &access, format).await,
             Command::Tier(tier) => tier::run(tier, &access, format).await,

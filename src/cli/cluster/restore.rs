@@ -198,6 +198,8 @@ fn describe(summary: &RestoreSummary, restore: &Restore) -> Vec<String> {
         Some(target) => format!("new topic   {target}"),
         None => format!("also        {}", others.map(|(count, noun)| counted(count, noun)).join(", ")),
     };
+    let schemas =
+        (summary.schema_versions > 0).then(|| format!("schemas     {}", counted(summary.schema_versions, "version")));
     let offsets = summary
         .offsets_ms
         .filter(|_| summary.groups > 0)
@@ -205,7 +207,7 @@ fn describe(summary: &RestoreSummary, restore: &Restore) -> Vec<String> {
     let oldest = summary.kept_checkpoints.first().filter(|oldest| oldest.number < checkpoint.number).map(|oldest| {
         format!("older ones  back to {}, from {} UTC; see --checkpoint", oldest.number, times::shown(oldest.time_ms))
     });
-    lines.into_iter().chain([also]).chain(offsets).chain(oldest).chain(findings(summary)).collect()
+    lines.into_iter().chain([also]).chain(schemas).chain(offsets).chain(oldest).chain(findings(summary)).collect()
 }
 
 /// Returns the lines about damage, and the warnings.

@@ -1,9 +1,11 @@
 //! Prints records, up to a number.
 
 use crate::output::{self, Format};
+use crate::record_schemas::{Decoded, Decoder};
 use crate::{record_bytes, record_json};
 use highwater_client::consumer::{Fetched, ReceivedRecord};
 use highwater_platform::threads;
+use highwater_schema::framing::Part;
 use std::io::{self, IsTerminal, Write};
 use tokio::sync::watch;
 
@@ -24,6 +26,7 @@ pub struct Progress {
 pub struct Printer {
     /// Takes the place of `format` and `key_separator`.
     layout: Option<Layout>,
+    pub(crate) decoder: Option<Decoder>,
     progress: watch::Sender<Progress>,
     format: Format,
     key_separator: Option<String>,
@@ -38,7 +41,7 @@ impl Printer {
     pub(crate) fn new(format: Format, key_separator: Option<String>, max: Option<u64>) -> Printer {
         let (is_terminal, left) = (io::stdout().is_terminal(), max.unwrap_or(u64::MAX));
         let progress = watch::Sender::new(Progress::default());
-        Printer { layout: None, progress, format, key_separator, is_terminal, left, lines: Vec::new() }
+        Printer { layout: None, decoder: None, progress, format, key_separator, is_terminal, left, lines: Vec::new() }
     }
 
     pub fn with_layout(layout: Layout, max: Option<u64>) -> Printer {
@@ -61,7 +64,7 @@ impl Printer {
     /// Prints the records of a fetch.
     pub async fn print(&mut self, fetched: &Fetched) -> anyhow::Result<()> {
         for record in &fetched.records {
-            self.add(fetched.partition, record);
+            self.add(fetched.partition, record).await?;
         }
         self.flush().await
     }
@@ -69,7 +72,7 @@ impl Printer {
     /// Prints the first records, up to the size of a piece. Returns their number.
     pub(crate) async fn print_piece(&mut self, partition: usize, records: &[ReceivedRecord]) -> anyhow::Result<usize> {
         let mut count = 0;
-        while count < records.len() && self.lines.len() < PIECE_BYTES && self.add(partition, &records[count]) {
+        while count < records.len() && self.lines.len() < PIECE_BYTES && self.add(partition, &records[count]).await? {
             count += 1;
         }
         self.flush().await?;
@@ -77,29 +80,41 @@ impl Printer {
     }
 
     /// Queues a record's line. Returns false if enough records are printed.
-    pub(crate) fn add(&mut self, partition: usize, record: &ReceivedRecord) -> bool {
-        let Some(left) = self.left.checked_sub(1) else { return false };
+    pub(crate) async fn add(&mut self, partition: usize, record: &ReceivedRecord) -> anyhow::Result<bool> {
+        let Some(left) = self.left.checked_sub(1) else { return Ok(false) };
+        let mut decoded = [None, None];
+        if let Some(decoder) = &mut self.decoder {
+            if self.format == Format::Json || self.key_separator.is_some() {
+                decoded[0] = decoder.decode(Part::Key, partition, record).await?;
+            }
+            decoded[1] = decoder.decode(Part::Value, partition, record).await?;
+        }
         self.left = left;
+        self.add_line(partition, record, &decoded);
+        Ok(true)
+    }
+
+    fn add_line(&mut self, partition: usize, record: &ReceivedRecord, decoded: &[Option<Decoded>; 2]) {
         self.progress.send_modify(|progress| progress.records += 1);
         if let Some(layout) = &self.layout {
             self.lines.extend(layout(partition, record, self.is_terminal));
         } else if self.format == Format::Json {
-            self.lines.extend(output::escaped_json(record_json::write(partition, record).to_string()).as_bytes());
+            self.lines.extend(output::escaped_json(record_json::line(partition, record, decoded)).as_bytes());
         } else {
-            let mut put = |bytes: Option<&[u8]>, end: &str| {
-                match bytes {
-                    Some(bytes) if !self.is_terminal => self.lines.extend(bytes),
+            let mut put = |bytes: Option<&[u8]>, decoded: &Option<Decoded>, end: &str| {
+                match (bytes, decoded) {
+                    (_, Some(decoded)) => self.lines.extend(output::escaped_json(decoded.json.clone()).as_bytes()),
+                    (Some(bytes), _) if !self.is_terminal => self.lines.extend(bytes),
                     _ => self.lines.extend(record_bytes::shown(bytes).as_bytes()),
                 }
                 self.lines.extend(end.as_bytes());
             };
             if let Some(separator) = &self.key_separator {
-                put(record.key.as_deref(), separator);
+                put(record.key.as_deref(), &decoded[0], separator);
             }
-            put(record.value.as_deref(), "");
+            put(record.value.as_deref(), &decoded[1], "");
         }
         self.lines.push(b'\n');
-        true
     }
 
     /// Writes on another thread, so that a full pipe does not keep the command from seeing a signal.
@@ -124,7 +139,8 @@ mod tests {
         let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
         let record = ReceivedRecord { key, value, ..ReceivedRecord::default() };
         let mut printer = Printer { is_terminal: true, ..Printer::new(Format::Table, Some("\t".into()), Some(1)) };
-        assert!(printer.add(0, &record) && !printer.add(0, &record));
+        let mut add = || futures::executor::block_on(printer.add(0, &record)).unwrap();
+        assert!(add() && !add());
         assert_eq!(String::from_utf8(printer.lines).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
     }
 }

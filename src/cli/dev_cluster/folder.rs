@@ -28,18 +28,21 @@ pub struct Ports {
     pub cluster: u16,
     pub admin: u16,
     pub replica: u16,
+    pub schemas: u16,
 }
 
 impl Ports {
-    /// Returns the ports of node `node` (from 1), with `base` as node 1's Kafka port.
-    fn of(base: u16, node: u16) -> Option<Ports> {
+    /// Returns the ports of node `node` (from 1), with `base` as node 1's Kafka port. In a secure cluster the fifth
+    /// port is the one for client certificates, so the schema registry has the sixth.
+    fn of(base: u16, node: u16, is_secure: bool) -> Option<Ports> {
         let kafka = node.checked_sub(1)?.checked_mul(STRIDE)?.checked_add(base)?;
-        let replica = kafka.checked_add(3)?;
-        Some(Ports { kafka, cluster: kafka + 1, admin: kafka + 2, replica })
+        let schemas = kafka.checked_add(4 + u16::from(is_secure))?;
+        Some(Ports { kafka, cluster: kafka + 1, admin: kafka + 2, replica: kafka + 3, schemas })
     }
 
-    pub fn named(self) -> [(&'static str, u16); 4] {
-        [("Kafka", self.kafka), ("cluster", self.cluster), ("admin", self.admin), ("replica", self.replica)]
+    pub fn named(self) -> [(&'static str, u16); 5] {
+        let Ports { kafka, cluster, admin, replica, schemas } = self;
+        [("Kafka", kafka), ("cluster", cluster), ("admin", admin), ("replica", replica), ("schema registry", schemas)]
     }
 }
 
@@ -95,7 +98,7 @@ impl ClusterFile {
     pub fn check(&self) -> anyhow::Result<()> {
         anyhow::ensure!(self.nodes > self.added, "a cluster has at least one node");
         anyhow::ensure!(
-            Ports::of(self.port, self.nodes).is_some(),
+            Ports::of(self.port, self.nodes, self.secure).is_some(),
             "{} nodes need more ports than there are from {} to 65535; choose a lower --port",
             self.nodes,
             self.port
@@ -104,7 +107,7 @@ impl ClusterFile {
     }
 
     pub fn ports(&self, node: u16) -> Ports {
-        Ports::of(self.port, node).expect("the ports of all nodes fit")
+        Ports::of(self.port, node, self.secure).expect("the ports of all nodes fit")
     }
 
     pub fn ids(&self) -> std::ops::RangeInclusive<u16> {
@@ -113,6 +116,16 @@ impl ClusterFile {
 
     pub fn addresses(&self, port: impl Fn(Ports) -> u16) -> Vec<String> {
         self.ids().map(|node| format!("127.0.0.1:{}", port(self.ports(node)))).collect()
+    }
+
+    /// Returns the `schema.registry.url` of clients.
+    pub fn schema_registry_url(&self) -> String {
+        let scheme = if self.secure { "https" } else { "http" };
+        self.addresses(|ports| ports.schemas)
+            .iter()
+            .map(|address| format!("{scheme}://{address}"))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns the number of voters: the first nodes, an odd number, so that each voter counts.
@@ -168,6 +181,8 @@ impl ClusterFile {
                 let _ = writeln!(text, "\n[{name}]\nbind = \"127.0.0.1:{port}\"\nadvertised = \"127.0.0.1:{port}\"");
             }
         }
+        let protocol = if self.secure { "protocol = \"SASL_SSL\"\n" } else { "" };
+        let _ = write!(text, "\n[schema_listener]\nbind = \"127.0.0.1:{}\"\n{protocol}", ports.schemas);
         let _ = writeln!(text, "\n[kafka]");
         for (name, value) in defaults.into_iter().chain(self.set.clone()).collect::<BTreeMap<_, _>>() {
             let _ = writeln!(text, "{} = {}", quoted(&name), quoted(&value));
@@ -311,12 +326,13 @@ mod tests {
 
     #[test]
     fn ports_are_ten_apart_and_never_wrap() {
-        let second = Ports { kafka: 9102, cluster: 9103, admin: 9104, replica: 9105 };
-        assert_eq!(Ports::of(9092, 2), Some(second));
-        assert_eq!(Ports::of(65_532, 1).map(|ports| ports.replica), Some(65_535));
-        assert_eq!(Ports::of(65_533, 1), None);
-        assert_eq!(Ports::of(65_532, 2), None);
-        assert_eq!(Ports::of(9092, 0), None, "nodes count from 1");
+        let second = Ports { kafka: 9102, cluster: 9103, admin: 9104, replica: 9105, schemas: 9106 };
+        assert_eq!(Ports::of(9092, 2, false), Some(second));
+        assert_eq!(Ports::of(9092, 2, true), Some(Ports { schemas: 9107, ..second }));
+        assert_eq!(Ports::of(65_531, 1, false).map(|ports| ports.schemas), Some(65_535));
+        assert_eq!(Ports::of(65_532, 1, false), None);
+        assert_eq!(Ports::of(65_531, 2, false), None);
+        assert_eq!(Ports::of(9092, 0, false), None, "nodes count from 1");
         assert!(
             ClusterFile {
                 nodes: 50,
