@@ -29,6 +29,8 @@ pub(crate) fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
         "records" if query.is_set("topic") => &[&RECORDS],
         "records" => &[&TOPICS],
         "record" => &[&RECORD],
+        "schemas" => &[&SUBJECTS],
+        "subject" => &[&SUBJECT],
         "groups" => &[&GROUPS],
         "group" => &[&GROUP],
         "clients" => &[&CLIENTS],
@@ -131,6 +133,8 @@ pub(crate) static RECORDS: Part = part("records", 1_000, |query| {
         offset,
         time_ms,
         search: query.text("search"),
+        filter: query.text("where"),
+        decode: true,
         limit: ROWS,
         ..Default::default()
     };
@@ -138,8 +142,9 @@ pub(crate) static RECORDS: Part = part("records", 1_000, |query| {
 });
 
 /// This part is read once, because a record never changes.
-pub(crate) static RECORD: Part =
-    part("record", 1_000, |query| Ok(vec![Call::new("list", "Records/List", &one_record(query)?)]));
+pub(crate) static RECORD: Part = part("record", 1_000, |query| {
+    Ok(vec![Call::new("list", "Records/List", &ListRecordsRequest { decode: true, ..one_record(query)? })])
+});
 
 /// Returns the request for the record that the query names. If that record is gone, the response has the next one.
 pub(crate) fn one_record(query: &Fields) -> Result<ListRecordsRequest, String> {
@@ -153,6 +158,18 @@ pub(crate) fn one_record(query: &Fields) -> Result<ListRecordsRequest, String> {
         ..Default::default()
     })
 }
+
+static SUBJECTS: Part = part("subjects", 3_000, |query| {
+    let (filter, skip) = (query.text("filter"), query.number("skip")?.unwrap_or(0));
+    let request = ListSubjectsRequest { filter, include_deleted: query.is_set("deleted"), skip, limit: ROWS };
+    Ok(vec![Call::new("list", "Schemas/List", &request)])
+});
+
+static SUBJECT: Part = part("subject", 10_000, |query| {
+    let (version, compare_with) = (query.number("version")?, query.number("with")?);
+    let request = DescribeSubjectRequest { subject: query.required("subject")?, version, compare_with };
+    Ok(vec![Call::new("one", "Schemas/Describe", &request)])
+});
 
 static GROUPS: Part = part("groups", 2_000, |query| {
     let (filter, skip) = (query.text("filter"), query.number("skip")?.unwrap_or(0));

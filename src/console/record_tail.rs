@@ -30,7 +30,7 @@ impl RecordTail {
         let request = ListRecordsRequest::decode(newest.request.clone()).map_err(undecodable)?;
         let request = ListRecordsRequest { forward: true, cursors: shown.newer.clone(), ..request };
         let mut news = list(view, &Call::new(newest.name, newest.method, &request), true).await?;
-        if news.more && request.search.is_empty() {
+        if news.more && request.search.is_empty() && request.filter.is_empty() {
             return list(view, newest, true).await;
         }
         news.records.reverse();
