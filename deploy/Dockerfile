@@ -44,8 +44,8 @@ USER 10001
 # The second path is where compose files for cp-kafka expect a volume.
 VOLUME /var/lib/highwater /var/lib/kafka/data
 ENV HIGHWATER_DATA_DIR=/var/lib/highwater
-# Kafka clients, nodes among themselves, operators and the console, follower fetches
-EXPOSE 9092 9093 9094 9095
+# Kafka clients, nodes among themselves, operators and the console, follower fetches, the schema registry
+EXPOSE 9092 9093 9094 9095 8081
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/lib/highwater/entrypoint"]
 CMD ["serve"]

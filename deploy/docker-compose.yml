@@ -7,6 +7,7 @@
 #
 # From the host: Kafka at localhost:19092,localhost:29092,localhost:39092.
 # From other containers on the network: highwater-1:9092,highwater-2:9092,highwater-3:9092.
+# The schema registry is at http://localhost:18081 (18082, 18083), and for containers at http://highwater-1:8081.
 # Nodes find each other by name each time they connect, so addresses may change at every restart.
 #
 # Linux also gives ports above 32767 to outgoing connections. If node 3 fails with "address already in use", try again
@@ -37,6 +38,7 @@ x-environment: &environment
   HIGHWATER_CLUSTER_LISTENER_BIND: 0.0.0.0:9093
   HIGHWATER_ADMIN_LISTENER_BIND: 0.0.0.0:9094
   HIGHWATER_REPLICA_LISTENER_BIND: 0.0.0.0:9095
+  HIGHWATER_SCHEMA_LISTENER_BIND: 0.0.0.0:8081
 
 services:
   highwater-1:
@@ -50,7 +52,10 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-1:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-1:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-1:9095
-    ports: ["19092:19092", "${ADMIN_IP:-127.0.0.1}:19094:9094"]
+    ports:
+      - "19092:19092"
+      - "${ADMIN_IP:-127.0.0.1}:19094:9094"
+      - "${ADMIN_IP:-127.0.0.1}:18081:8081"
     volumes: ["highwater-1:/var/lib/highwater"]
 
   highwater-2:
@@ -65,7 +70,10 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-2:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-2:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-2:9095
-    ports: ["29092:29092", "${ADMIN_IP:-127.0.0.1}:29094:9094"]
+    ports:
+      - "29092:29092"
+      - "${ADMIN_IP:-127.0.0.1}:29094:9094"
+      - "${ADMIN_IP:-127.0.0.1}:18082:8081"
     volumes: ["highwater-2:/var/lib/highwater"]
 
   highwater-3:
@@ -80,7 +88,10 @@ services:
       HIGHWATER_CLUSTER_LISTENER_ADVERTISED: highwater-3:9093
       HIGHWATER_ADMIN_LISTENER_ADVERTISED: highwater-3:9094
       HIGHWATER_REPLICA_LISTENER_ADVERTISED: highwater-3:9095
-    ports: ["${NODE_3_KAFKA_PORT:-39092}:39092", "${ADMIN_IP:-127.0.0.1}:${NODE_3_ADMIN_PORT:-39094}:9094"]
+    ports:
+      - "${NODE_3_KAFKA_PORT:-39092}:39092"
+      - "${ADMIN_IP:-127.0.0.1}:${NODE_3_ADMIN_PORT:-39094}:9094"
+      - "${ADMIN_IP:-127.0.0.1}:18083:8081"
     volumes: ["highwater-3:/var/lib/highwater"]
 
 networks:

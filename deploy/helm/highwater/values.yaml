@@ -146,6 +146,10 @@ admin:
   # Further host names under which browsers open the console, for example that of a proxy.
   consoleHosts: []
 
+# The REST API of the schema registry, on port 8081 of each broker. It has the TLS and the logins of Kafka's clients.
+schemaRegistry:
+  enabled: true
+
 # An Ingress for the console. It passes on neither the admin API nor the metrics.
 ingress:
   # The console's name, such as highwater.example.com. Without it there is no Ingress.

@@ -31,6 +31,12 @@ listener() {
   listener cluster_listener 9093
   listener admin_listener 9094
   listener replica_listener 9095
+  # These keys are not in shared.toml, because a pod of an earlier release may still read that, and would refuse them.
+  if [ -n "${SCHEMA_PROTOCOL:-}" ]; then
+    listener schema_listener 8081
+    echo "schema_listener.protocol = \"$SCHEMA_PROTOCOL\""
+    [ -z "${SCHEMA_CLIENT_AUTH:-}" ] || echo "schema_listener.client_auth = \"$SCHEMA_CLIENT_AUTH\""
+  fi
   if [ -n "${RACK_LABEL:-}" ]; then
     rack=$(look_up node-label "$NODE_NAME" "$RACK_LABEL")
     echo "rack = \"$rack\""

@@ -8,6 +8,7 @@
 {{- $name := include "highwater.name" . -}}
 {{- $scheme := empty .Values.admin.tokenSecretName | ternary "HTTP" "HTTPS" -}}
 {{- $isExternal := and $set.isBroker (ne .Values.external.type "None") -}}
+{{- $hasSchemas := and $set.isBroker (.Values.schemaRegistry).enabled -}}
 {{- $extraDisks := rest $set.disks -}}
 metadata:
   labels:
@@ -62,6 +63,12 @@ spec:
         {{- if .Values.racks.enabled }}
         - {name: RACK_LABEL, value: {{ quote .Values.racks.nodeLabel }}}
         {{- end }}
+        {{- if $hasSchemas }}
+        - {name: SCHEMA_PROTOCOL, value: {{ include "highwater.kafkaProtocol" . | quote }}}
+        {{- if .Values.tls.secretName }}
+        - {name: SCHEMA_CLIENT_AUTH, value: {{ quote .Values.tls.clientAuth }}}
+        {{- end }}
+        {{- end }}
         {{- if $isExternal }}
         - {name: EXTERNAL_SERVICE, value: "$(POD_NAME)-external"}
         {{- with .Values.external.host }}
@@ -102,6 +109,9 @@ spec:
         - {name: cluster, containerPort: 9093}
         - {name: admin, containerPort: 9094}
         - {name: replica, containerPort: 9095}
+        {{- if $hasSchemas }}
+        - {name: schemas, containerPort: 8081}
+        {{- end }}
         {{- if $isExternal }}
         - {name: external, containerPort: 9096}
         {{- end }}

@@ -10,6 +10,9 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: admin, port: 9094, targetPort: admin}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: schemas, port: 8081, targetPort: schemas}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

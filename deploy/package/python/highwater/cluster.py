@@ -36,6 +36,8 @@ class Cluster:
     """The Kafka addresses of all nodes, for a client's `bootstrap.servers`."""
     admin: str
     """The admin addresses of all nodes."""
+    schema_registry: str
+    """The URLs of the schema registry on all nodes, for a client's `schema.registry.url`."""
     console: str
     """The URL of the console on node 1."""
     dir: Path
@@ -57,6 +59,7 @@ class Cluster:
         self._owner_pid = os.getpid()
         self.bootstrap = described["bootstrap"]
         self.admin = described["admin"]
+        self.schema_registry = described["schema_registry"]
         self.console = described["console"]
         self.dir = Path(described["dir"])
         self.client_dir = Path(described["client_dir"]) if described["client_dir"] else None
