@@ -30,6 +30,7 @@ pub enum Port {
     Cluster = 9093,
     Admin = 9094,
     Replica = 9095,
+    Schemas = 8081,
 }
 
 pub struct Node {
@@ -152,7 +153,8 @@ impl Node {
             ("admin_listener", Port::Admin),
             ("replica_listener", Port::Replica),
         ];
-        for (name, port) in listeners {
+        let has_schemas = shape.configs.keys().any(|name| name.starts_with("highwater.schemas."));
+        for (name, port) in listeners.into_iter().chain(has_schemas.then_some(("schema_listener", Port::Schemas))) {
             let _ = writeln!(text, "[{name}]\nbind = {:?}", self.address(port));
         }
         text += "[kafka]\n";

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 /// The most nodes that the workloads add to a cluster.
 const JOINING_MAX: usize = 3;
-/// Workloads that cannot share a cluster. `tier` needs the newest level, and `health` expects nodes of one release.
-const RIVALS: [(&str, &str); 2] = [("upgrade", "tier"), ("upgrade", "health")];
+/// Workloads that cannot share a cluster. `tier` and `schemas` need the newest level, and `health` expects nodes of one
+/// release.
+const RIVALS: [(&str, &str); 3] = [("upgrade", "tier"), ("upgrade", "schemas"), ("upgrade", "health")];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -35,6 +35,7 @@ const ALL: &[Workload] = &[
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
     Workload { name: "recovery", configure: |_| {}, play: |run| Box::pin(super::recovery::play(run)) },
     Workload { name: "upgrade", configure: |_| {}, play: |run| Box::pin(super::upgrade::play(run)) },
+    Workload { name: "schemas", configure: super::schemas::configure, play: |run| Box::pin(super::schemas::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

@@ -11,6 +11,7 @@ mod operator;
 pub mod plain;
 mod queue;
 mod recovery;
+mod schemas;
 mod table;
 mod tier;
 mod topics;
