@@ -1,5 +1,6 @@
 //! Uses the web console in Chromium, and sends it the requests that other web sites could make a browser send.
 
+use crate::schemas::shell::{ORDER, Shell};
 use crate::support::process::Process;
 use crate::support::{Cluster, HIGHWATER, have, programs, run, shell, wait_for};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -74,6 +75,28 @@ fn a_visitor_reassigns_a_topic_and_removes_a_broker() {
     let cluster = Cluster::start("console-moves", 4, &["highwater.balance.enable=false"]);
     cluster.create_topic("orders", 4, 1, &[]);
     play("moves.js", &[&format!("http://{}", cluster.admin(1))]);
+}
+
+#[test]
+fn schemas_show_their_changes_and_records_are_decoded_filtered_and_sent() {
+    let _network = hold_network_still();
+    let cluster = Cluster::start("console-schemas", 1, &[]);
+    cluster.create_topic("orders", 1, 1, &[]);
+    let shell = Shell::new(&cluster, None);
+    shell.write("html", HTML);
+    shell.write(
+        "documented.avsc",
+        ORDER.replace(r#""shop","#, &format!(r#""shop","doc":{},"#, serde_json::json!(HTML))),
+    );
+    shell.play(&[
+        (r#"highwater schema register "$(cat html)" long.avsc; post orders-value order.avsc"#, ""),
+        ("highwater schema register orders-value documented.avsc", "version 2"),
+        (
+            r#"printf '{"id": %s, "customer": {"age": %s}}\n' 1 17 2 40 | highwater produce orders -s orders-value"#,
+            "2 records",
+        ),
+    ]);
+    play("schemas.js", &[&format!("http://{}", cluster.admin(1)), HTML]);
 }
 
 #[test]

@@ -43,6 +43,7 @@ mod records;
 mod recovery;
 mod released;
 mod replication_factor;
+mod schemas;
 mod security;
 mod service;
 mod share;

@@ -15,6 +15,7 @@ pub mod node_messages;
 pub mod records;
 pub mod requests;
 mod sample_log;
+pub mod schemas;
 pub mod source_responses;
 
 /// Makes a program of a target. With `SEEDS=write` it first writes its seeds into the kept corpus.

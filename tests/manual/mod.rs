@@ -170,6 +170,17 @@ fn the_commands_of_the_queues_page_work_as_they_stand() {
     }
 }
 
+#[test]
+fn the_commands_of_the_schemas_page_print_what_it_shows() {
+    let reader = Reader::new(1, serde_json::json!({}));
+    reader.run("highwater dev --detach");
+    let blocks = blocks(include_str!("../../docs/schemas.md"));
+    for pair in blocks.windows(2).filter(|pair| pair[0].mark.starts_with("runs: ")) {
+        let output = reader.run(&pair[0].commands);
+        assert!(output.contains(&pair[1].commands), "'{}' prints:\n{output}", pair[0].mark);
+    }
+}
+
 /// Counts the seconds in which the demo consumed records.
 fn busy_seconds(demo: &str) -> usize {
     demo.lines().filter(|line| line.contains("/s  out ") && !line.contains("/s  out     0/s")).count()

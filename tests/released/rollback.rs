@@ -19,11 +19,14 @@ const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.
 const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
-const NEW_COMMANDS: [&str; 4] = [
+const NEW_COMMANDS: [&str; 7] = [
     "tier disable tiered",
     "topic config set tiered highwater.tier.download=true",
     "cluster restore --topic tiered --as copy --yes",
     "broker config set default max.connections.per.ip.overrides=localhost:500",
+    "schema config set compatibility=FULL",
+    "topic config set t highwater.key.schema.validation=id",
+    "acl add alice may read subject common",
 ];
 
 #[test]
@@ -92,7 +95,9 @@ fn an_upgrade_under_load_can_be_undone_until_it_is_finalized() {
     assert!(type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 5"));
     assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
     queue.configure(NEW_GROUP_CONFIG);
-    type_in(&nodes, NEW_COMMANDS[3]).assert_ok("a new feature");
+    for command in &NEW_COMMANDS[3..5] {
+        type_in(&nodes, command).assert_ok("a new feature");
+    }
     nodes.stop(2);
     nodes.binary = LAST_RELEASE.into();
     nodes.start(2);

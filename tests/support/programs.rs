@@ -31,10 +31,15 @@ pub fn python(script: &str, module: &str) -> Option<Command> {
 
 /// Returns the command for the Faust application, if pip is installed.
 pub fn faust() -> Option<Command> {
+    in_environment("faust", "tally.py")
+}
+
+/// Returns the command for a Python program whose directory has its own `requirements.txt`, if pip is installed.
+pub fn in_environment(directory: &str, script: &str) -> Option<Command> {
     have("python3", &["-m", "pip", "--version"]).then(|| {
-        build("faust");
-        let mut command = Command::new(built().join("faust/bin/python"));
-        command.arg(clients().join("faust/tally.py"));
+        build(directory);
+        let mut command = Command::new(built().join(directory).join("bin/python"));
+        command.arg(clients().join(directory).join(script));
         command
     })
 }

@@ -1,0 +1,147 @@
+//! Moves a registry with its ids: by `schema import` and `export`, and by a link.
+
+use super::shell::Shell;
+use crate::support::Cluster;
+use serde_json::{Value, json};
+
+/// Gives the other cluster versions with references, deletions, contexts and settings, and records.
+const SOURCE: [(&str, &str); 4] = [
+    (
+        "other post orders-value order.avsc; other post orders-value noted.avsc; other post :.eu:a long.avsc",
+        r#""id":1"#,
+    ),
+    (
+        "other highwater schema register money money.proto; other highwater schema register bill bill.proto -r money.proto=money",
+        "id 4",
+    ),
+    (
+        r#"other highwater topic create orders --partitions 1; echo '{"id": 1, "customer": {"age": 2}}' | other highwater produce orders -s orders-value"#,
+        "1 record",
+    ),
+    (
+        "other highwater schema delete orders-value --version 2; other highwater schema config set -s bill compatibility=FULL",
+        "FULL",
+    ),
+];
+const IS_COPIED: [(&str, &str); 4] = [
+    ("~rest GET '/subjects/orders-value/versions?deleted=true'; rest GET /subjects/orders-value/versions", "[1,2][1]"),
+    ("~highwater schema show bill", "compatibility FULL mode READ"),
+    ("rest GET /contexts/.eu/schemas/ids/1/schema", "long"),
+    ("rest GET /schemas/ids/4 > here; other rest GET /schemas/ids/4 | cmp - here", ""),
+];
+
+fn pair(name: &str) -> (Cluster, Cluster, Shell) {
+    let (here, other) = (Cluster::start(name, 1, &[]), Cluster::start(&format!("{name}-source"), 1, &[]));
+    let shell = Shell::new(&here, Some(&other));
+    (here, other, shell)
+}
+
+#[test]
+fn an_import_keeps_all_ids_and_an_export_brings_new_schemas_back() {
+    let (_here, _other, shell) = pair("schemas-import");
+    shell.play(&SOURCE);
+    shell.write("login.properties", "basic.auth.user.info=a:secret\r\n");
+    shell.play(&[
+        ("!highwater schema import http://$HIGHWATER_ADMIN", "it may be no schema registry"),
+        ("!highwater schema import $OTHER_URL --credentials login.properties", "must name their registry"),
+        ("!highwater schema export $OTHER_URL --credentials missing", "cannot read missing"),
+        ("highwater schema import $OTHER_URL --dry-run; rest GET /subjects", "would copy 5 versions"),
+        ("rest GET /subjects?subjectPrefix=:*:", "[]"),
+        ("highwater schema import $OTHER_URL", "the source still takes new schemas"),
+    ]);
+    shell.play(&IS_COPIED);
+    shell.play(&[
+        ("highwater schema import $OTHER_URL -o json", r#""copied": 0"#),
+        ("highwater schema register clicks-value click.json", "with id 100005"),
+        ("highwater schema export $OTHER_URL --dry-run", "would copy 1 version"),
+        ("highwater schema export $OTHER_URL; other rest GET /schemas/ids/100005", "Click"),
+        ("other rest GET /mode/clicks-value?defaultToGlobal=true", "READWRITE"),
+        ("post here string.avsc; other post there broken.avsc; other post later long.avsc", r#""id":100007"#),
+        ("!highwater schema import $OTHER_URL", "the id 100006 names another schema here"),
+        ("!rest GET /schemas/ids/100007", "40403"),
+        ("!highwater schema export $OTHER_URL", "other schemas under the ids or versions of here:1"),
+        ("highwater schema import $OTHER_URL --context old", "/contexts/.old"),
+        ("rest GET /contexts/.old/schemas/ids/100006/subjects", ":.old:there"),
+    ]);
+}
+
+#[test]
+fn a_link_follows_a_registry_until_its_topics_are_promoted() {
+    let (_here, _other, shell) = pair("schemas-link");
+    shell.play(&SOURCE);
+    shell.play(&[
+        ("!highwater mirror check old --source $OTHER_KAFKA --topics orders --schemas missing", "Correct --schemas"),
+        ("other highwater topic config set orders highwater.value.schema.validation=id", ""),
+        ("highwater mirror create old --source $OTHER_KAFKA --topics orders --schemas $OTHER_URL", ""),
+        ("highwater topic config list orders", "highwater.value.schema.validation topic no id"),
+    ]);
+    shell.play(&IS_COPIED);
+    shell.play(&[
+        ("highwater mirror status old", "schemas from http://"),
+        ("~highwater consume orders -b -e --decode", r#"{"id":1,"note":null,"customer":{"age":2}}"#),
+        ("!post new string.avsc", "42205"),
+        ("post orders-value order.avsc", r#""id":1"#),
+        ("~highwater mirror verify old", "5 schema versions"),
+        ("highwater mirror pause old; other post last string.avsc; highwater mirror resume old; highwater mirror promote old", ""),
+        ("rest GET /schemas/ids/5/schema", "string"),
+        // The source may have given out further ids.
+        ("post new broken.avsc", r#""id":100006"#),
+        // Both add a third version, and an import keeps the records of the other one readable.
+        ("sed s/note/here/ noted.avsc > here.avsc; sed s/note/there/ noted.avsc > there.avsc; post orders-value here.avsc", r#""version":3"#),
+        ("other post orders-value there.avsc; highwater schema import $OTHER_URL", "kept as the deleted version 4"),
+        ("rest GET /schemas/ids/6/schema; highwater schema import $OTHER_URL", "copied 0 versions"),
+        ("!other highwater mirror reverse back --source $HIGHWATER_BOOTSTRAP --topics orders --schemas $URL", "delete it here permanently"),
+        ("other rest DELETE /subjects/orders-value/versions/3; other rest DELETE '/subjects/orders-value/versions/3?permanent=true'", ""),
+        ("other highwater mirror reverse back --source $HIGHWATER_BOOTSTRAP --topics orders --schemas $URL", ""),
+        ("~other rest GET /schemas/ids/100007/schema; other rest GET /schemas/ids/6/schema", "there"),
+    ]);
+}
+
+#[test]
+fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
+    let (_here, other, shell) = pair("schemas-topic");
+    let spaced = r#"{ "type" : "string" }"#;
+    let schema = |subject: &str, version: i32, id: i32, text: &str| {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1 });
+        (key, json!({ "subject": subject, "version": version, "id": id, "schema": text, "deleted": false }))
+    };
+    let records = [
+        (json!({ "keytype": "NOOP", "magic": 0 }), Value::Null),
+        schema("a", 1, 10, spaced),
+        schema("b", 1, 11, spaced),
+        schema("broken", 1, 12, "{no schema"),
+        schema("gone", 1, 13, r#""int""#),
+        (json!({ "keytype": "SCHEMA", "subject": "a", "version": 1, "seq": 1 }), schema("a", 1, 10, r#""bytes""#).1),
+        schema("hidden", 1, 14, r#""long""#),
+        (json!({ "magic": 0, "version": 1, "subject": "gone", "keytype": "SCHEMA" }), Value::Null),
+        (json!({ "keytype": "DELETE_SUBJECT", "subject": "hidden" }), json!({ "subject": "hidden", "version": 1 })),
+        (json!({ "keytype": "CONFIG", "subject": null }), json!({ "compatibilityLevel": "FULL" })),
+    ];
+    let lines = records.map(|(key, value)| {
+        json!({ "key": key.to_string(), "value": (!value.is_null()).then(|| value.to_string()) }).to_string()
+    });
+    shell.write("records", lines.join("\n"));
+    ["_schemas", "orders"].iter().for_each(|topic| other.create_topic(topic, 1, 1, &[]));
+    shell.play(&[
+        ("other highwater produce _schemas --json < records", "10 records"),
+        ("highwater mirror create old --source $OTHER_KAFKA --topics orders --schemas _schemas", ""),
+        ("~rest GET /subjects; rest GET /config", r#"["a","b","broken"]{"compatibilityLevel":"FULL"}"#),
+        (
+            "rest GET /schemas/ids/10/schema; rest GET /schemas/ids/12/schema; rest GET /schemas/ids/14/schema",
+            r#"{ "type" : "string" }{no schema"long""#,
+        ),
+        ("post a string.avsc; post b string.avsc", r#""id":11"#),
+        ("~highwater mirror status old", "mirroring"),
+    ]);
+    other.kill(1);
+    shell.play(&[("highwater mirror failover old --yes", ""), ("post new order.avsc", r#""id":100015"#)]);
+}
+
+#[test]
+fn a_copy_begins_its_ids_above_those_that_a_promoted_source_will_give_out() {
+    let (_here, _other, shell) = pair("schemas-distance");
+    shell.play(&[
+        ("other post a long.avsc; highwater schema import $OTHER_URL; other highwater schema import $URL", ""),
+        ("post b string.avsc; other post c order.avsc", r#""id":200002"#),
+    ]);
+}
