@@ -1,0 +1,3 @@
+module highwater/benches/schemas
+
+go 1.26.0
