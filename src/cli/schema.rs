@@ -35,7 +35,7 @@ enum Command {
     Show(show::Show),
     /// Add a schema to a subject, if it is compatible
     Register(register::Proposal),
-    /// Tell whether a schema could be registered; the exit code is 1 if it could not
+    /// Tell whether a schema is valid and compatible; the exit code is 1 if not
     Check(register::Proposal),
     /// Print the changes between two versions, and the readers that they break
     Diff(show::Diff),
@@ -47,6 +47,8 @@ enum Command {
     Import(import::Import),
     /// Copy this cluster's schemas into another registry, with the same ids
     Export(export::Export),
+    /// Let new ids begin 100,000 higher, after the cluster has returned to a copy of its directories
+    SkipIds,
 }
 
 pub async fn run(schemas: Schemas, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
@@ -61,5 +63,6 @@ pub async fn run(schemas: Schemas, access: &ClusterAccess, format: Format) -> an
         Command::Delete(delete) => delete::run(delete, client, format).await,
         Command::Import(import) => import::run(import, client, format).await,
         Command::Export(export) => export::run(export, client, format).await,
+        Command::SkipIds => config::skip_ids(client, format).await,
     }
 }

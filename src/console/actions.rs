@@ -165,6 +165,7 @@ fn record(form: &Fields) -> Result<SendRecordRequest, String> {
         key: form.optional("key").map(String::into_bytes),
         value: (!form.is_set("tombstone")).then(|| form.text("value").into_bytes()),
         headers: form.pairs("headers")?.into_iter().map(header).collect(),
+        uses_topic_subjects: !form.is_set("as_text"),
         key_subject: form.text("key_subject").trim().to_string(),
         value_subject: form.text("value_subject").trim().to_string(),
         ..Default::default()

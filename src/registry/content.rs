@@ -62,6 +62,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the GUID that another registry has told, or else the one that follows from the content.
+    pub(crate) fn copied_guid(&self) -> Uuid {
+        self.guid.as_ref().and_then(|guid| guid.parse().ok()).unwrap_or_else(|| self.content.guid())
+    }
+
     /// Returns the subject and the version.
     pub fn place(&self) -> (String, i32) {
         (self.subject.clone().unwrap_or_default(), self.version.unwrap_or(0))
@@ -69,16 +74,6 @@ impl Entry {
 }
 
 impl Content {
-    /// Tells whether two registries hold the same schema, although each may print it in its own way.
-    pub fn is_like(&self, other: &Content) -> bool {
-        let normalized =
-            |one: &Content| Schema::parse(one.format, &one.text, &[]).and_then(|schema| schema.normalized()).ok();
-        let bare = |one: &Content| String::from_iter(one.text.split_whitespace());
-        let is_same_text =
-            || bare(self) == bare(other) || normalized(self).is_some_and(|text| Some(text) == normalized(other));
-        self.format == other.format && self.references.len() == other.references.len() && is_same_text()
-    }
-
     /// Returns the MD5 that Confluent's clients compute too.
     pub fn guid(&self) -> Uuid {
         let mut contract = Vec::new();
@@ -94,7 +89,7 @@ impl Content {
     }
 
     /// Returns the stored form. `parsed` is absent for a copied schema that cannot be read.
-    pub(crate) fn pack(&self, guid: Uuid, parsed: Option<&Schema>) -> Outcome<StoredSchema> {
+    pub(crate) fn pack(&self, guid: Uuid, parsed: Option<&Schema>, is_copy: bool) -> Outcome<StoredSchema> {
         let body =
             SchemaBody { text: self.text.clone(), metadata: json(&self.metadata), rule_set: json(&self.rule_set) };
         let body = body.encode_to_vec();
@@ -109,8 +104,16 @@ impl Content {
 
         let printed = parsed.map(|parsed| plain_guid(parsed.text(), &self.references));
         let resolved = parsed.filter(|_| !self.references.is_empty()).and_then(Schema::resolved);
-        let aliases =
-            [Some(plain_guid(&self.text, &self.references)), printed, resolved.map(|text| plain_guid(&text, &[]))];
+        let loose = parsed
+            .filter(|_| is_copy)
+            .and_then(|parsed| parsed.normalized().ok())
+            .map(|text| loose_guid(&text, &self.references));
+        let aliases = [
+            Some(plain_guid(&self.text, &self.references)),
+            printed,
+            loose,
+            resolved.map(|text| plain_guid(&text, &[])),
+        ];
         let aliases =
             std::collections::BTreeSet::from_iter(aliases.into_iter().flatten().filter(|alias| *alias != guid));
         let packed = StoredSchema {
@@ -153,6 +156,12 @@ impl From<&SchemaLink> for Reference {
 /// Returns the GUID of a text without metadata and rules.
 pub(crate) fn plain_guid(text: &str, references: &[Reference]) -> Uuid {
     guid_of(text, references, &[])
+}
+
+/// Returns the alias under which a copied schema is found by its normalized text. Other registries reorder the texts
+/// that they store, and find them by the texts that their clients send.
+pub(crate) fn loose_guid(normalized: &str, references: &[Reference]) -> Uuid {
+    guid_of(normalized, references, b"normalized")
 }
 
 fn guid_of(text: &str, references: &[Reference], contract: &[u8]) -> Uuid {

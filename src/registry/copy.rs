@@ -5,12 +5,13 @@ use super::content::{Entry, json};
 use super::error::{Outcome, RegistryError};
 use super::names::{self, context_of, is_context};
 use super::settings::{self, Config, Mode};
-use super::view::{Shown, View};
+use super::view::{IMPORTS_MAX, Shown, View};
 use highwater_metadata::schemas::state::{ID_DISTANCE, Schemas};
 use highwater_proto::metadata::schema_edit::Kind;
 use highwater_proto::metadata::{PutVersion, SchemaEdit, StoredVersion};
 use highwater_schema::Schema;
-use std::collections::BTreeMap;
+use highwater_schema::source::Import;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The highest id that a copy or a client may bring along. Ids are never used twice, so some must remain above it.
@@ -57,6 +58,8 @@ pub struct CopyReport {
     pub copied: u64,
     pub present: u64,
     pub settings: u64,
+    /// The first subject or context whose settings are changed, in words.
+    pub first_scope: Option<String>,
     /// The versions that cannot be copied.
     pub conflicts: Vec<String>,
     pub conflict_count: u64,
@@ -99,6 +102,35 @@ impl Copied {
             }
         }
         ordered
+    }
+
+    /// Counts the ids that a registry has never given to their schemas.
+    pub fn ids_unknown_to(&self, view: &View) -> usize {
+        let is_unknown = |((subject, _), entry): &(&(String, i32), &Entry)| {
+            entry.id.and_then(|id| view.schemas.guid_of(context_of(subject), id)) != Some(entry.copied_guid())
+        };
+        self.versions.iter().filter(is_unknown).count()
+    }
+
+    /// Returns the normalized text of a version, or its own if it cannot be parsed. Each registry prints in its own
+    /// way.
+    pub fn comparable_text(&self, entry: &Entry) -> String {
+        let (mut imports, mut names) = (Vec::new(), BTreeSet::new());
+        self.gather_imports(entry, &mut names, &mut imports);
+        let normalized =
+            Schema::parse(entry.content.format, &entry.content.text, &imports).and_then(|schema| schema.normalized());
+        normalized.unwrap_or_else(|_| String::from_iter(entry.content.text.split_whitespace()))
+    }
+
+    fn gather_imports<'a>(&'a self, entry: &'a Entry, names: &mut BTreeSet<&'a str>, imports: &mut Vec<Import>) {
+        for reference in &entry.content.references {
+            let subject = names::qualified(context_of(&entry.place().0), &reference.subject);
+            let imported = self.versions.get(&(subject, reference.version));
+            if let Some(imported) = imported.filter(|_| names.len() < IMPORTS_MAX && names.insert(&reference.name)) {
+                self.gather_imports(imported, names, imports);
+                imports.push(Import { name: reference.name.clone(), text: imported.content.text.clone() });
+            }
+        }
     }
 
     /// Moves the default context into another one. The settings for all contexts are dropped.
@@ -150,11 +182,37 @@ pub(crate) fn plan(
             plan.conflict(format!("version {version} of '{}': {error}", subject.escape_debug()));
         }
     }
+    if origin.is_link() && is_stranger(view, copied, plan.report.conflict_count > 0) {
+        let problem = "the source's schemas, because it has none of those that were copied; it may be another registry";
+        let report = CopyReport { conflicts: vec![problem.into()], conflict_count: 1, ..CopyReport::default() };
+        return Ok((Vec::new(), view.schemas.clone(), report));
+    }
     if origin.is_link() {
         plan.mark_vanished(view, copied)?;
     }
     plan.settings(copied);
     Ok((plan.edits, plan.view.schemas, plan.report))
+}
+
+/// Tells whether a link's source was wiped or replaced. One subject may also have been removed between two rounds.
+fn is_stranger(view: &View, copied: &Copied, has_conflicts: bool) -> bool {
+    let mut subjects = 0;
+    for (name, subject) in &view.schemas.subjects {
+        let mut mirrored =
+            subject.versions.values().filter(|version| version.is_mirrored && !version.is_deleted).peekable();
+        subjects += usize::from(mirrored.peek().is_some());
+        let is_theirs = |version: &StoredVersion| {
+            let theirs = copied.versions.get(&(name.to_string(), version.version));
+            theirs.is_some_and(|theirs| {
+                theirs.id == Some(version.id)
+                    && Some(theirs.copied_guid()) == view.schemas.guid_of(context_of(name), version.id)
+            })
+        };
+        if mirrored.any(is_theirs) {
+            return false;
+        }
+    }
+    subjects + usize::from(has_conflicts) > 1
 }
 
 struct Plan {
@@ -173,7 +231,7 @@ impl Plan {
             .filter(|id| *id >= 0 && version > 0)
             .ok_or_else(|| RegistryError::invalid_schema("its id or version is negative"))?;
         let (content, is_deleted, is_mirrored) = (&entry.content, entry.deleted == Some(true), self.origin.is_link());
-        let guid = entry.guid.as_ref().and_then(|guid| guid.parse().ok()).unwrap_or_else(|| content.guid());
+        let guid = entry.copied_guid();
         let here = self.view.at(subject, version).filter(|here| (here.id, here.guid) == (id, guid));
         if here.is_some_and(|here| here.is_deleted == is_deleted || (here.is_deleted && !is_mirrored)) {
             self.report.present += 1;
@@ -193,7 +251,7 @@ impl Plan {
         let parsed = imports.and_then(|imports| Ok(Schema::parse(content.format, &content.text, &imports)?));
         let stored =
             StoredVersion { version, id, is_deleted, registered_ms: entry.registered_ms.unwrap_or(0), is_mirrored };
-        let schema = Some(content.pack(guid, parsed.as_ref().ok())?);
+        let schema = Some(content.pack(guid, parsed.as_ref().ok(), true)?);
         self.make(
             Kind::Put(PutVersion { subject: subject.to_string(), version: Some(stored), schema, picks_id: false })
                 .into(),
@@ -231,16 +289,19 @@ impl Plan {
         for (scope, config) in
             copied.configs.iter().filter(|(scope, config)| self.view.own_config(scope).as_ref() != Some(config))
         {
-            // A context's config also applies to the subjects that this registry had before.
-            match !is_link && is_context(scope) {
-                true if self.view.config(scope) == *config => {}
-                true if self.view.own_config(scope).is_some() => kept.push(names::context_label(scope)),
+            match !is_link {
+                true if is_context(scope) && self.view.config(scope) == *config => {}
+                true if self.view.own_config(scope).is_some() => kept.push(("config", scope)),
                 _ => edits.push((scope.clone(), Some(json(&Some(config))), None)),
             }
         }
         for (scope, mode) in copied.modes.iter().filter(|(scope, _)| !(is_link && is_context(scope))) {
             let in_force = self.view.own_mode(scope).or(is_context(scope).then_some(Mode::ReadWrite));
-            edits.extend((in_force != Some(*mode)).then(|| (scope.clone(), None, Some(mode.name().to_string()))));
+            match in_force {
+                Some(own) if own == *mode => {}
+                Some(_) if !is_link => kept.push(("mode", scope)),
+                _ => edits.push((scope.clone(), None, Some(mode.name().to_string()))),
+            }
         }
         // A link also takes back the settings that the source has removed from its own subjects.
         let is_theirs =
@@ -256,14 +317,17 @@ impl Plan {
             let mode = (!own.mode.is_empty() && !copied.modes.contains_key(scope)).then(String::new);
             edits.extend((config.is_some() || mode.is_some()).then(|| (scope.clone(), config, mode)));
         }
-        for context in kept {
-            self.warn(format!("the context '{context}' keeps its config, although the source has another"));
+        for (noun, scope) in kept {
+            self.warn(format!("{} keeps its own {noun}, although the source has another", names::worded(scope)));
         }
         for (scope, config, mode) in edits {
             let sized =
                 names::check_scope(&scope).and_then(|()| settings::check_size(config.as_deref().unwrap_or_default()));
             match sized.and_then(|()| self.make(settings::edit(&scope, config, mode))) {
-                Ok(()) => self.report.settings += 1,
+                Ok(()) => {
+                    self.report.settings += 1;
+                    self.report.first_scope.get_or_insert_with(|| names::worded(&scope));
+                }
                 Err(error) => self.conflict(format!("the settings of '{}': {error}", scope.escape_debug())),
             }
         }

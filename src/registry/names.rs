@@ -64,6 +64,15 @@ pub fn context_label(context: &str) -> &str {
     if context.is_empty() { "." } else { context.trim_matches(':') }
 }
 
+/// Names a subject or a context in a message.
+pub(crate) fn worded(scope: &str) -> String {
+    match scope {
+        "" => "the default context".into(),
+        _ if is_context(scope) => format!("the context '{}'", context_label(scope).escape_debug()),
+        _ => format!("the subject '{}'", scope.escape_debug()),
+    }
+}
+
 /// The reverse of [`context_label`]. The dot and the colons may be left out.
 pub fn context_named(label: &str) -> String {
     qualified("", &format!(":.{}:", label.trim_matches(':').trim_start_matches('.')))

@@ -1,7 +1,7 @@
 //! Looks a schema up in a subject, tests it, or plans its next version.
 
 use super::compatibility;
-use super::content::{Content, Entry, check_size, plain_guid};
+use super::content::{Content, Entry, check_size, loose_guid, plain_guid};
 use super::contract::{Layered, Metadata, RuleSet, VERSION_PROPERTY};
 use super::copy::COPIED_ID_MAX;
 use super::error::{ErrorKind, Outcome, RegistryError};
@@ -39,9 +39,9 @@ struct Candidate {
 /// Finds the newest version that has the request's schema.
 pub fn lookup(view: &View, request: &Request, shown: Shown) -> Outcome<Found> {
     view.check_subject(&request.subject, shown)?;
-    let content = candidate(view, request)?.content;
-    let found = find(view, &request.subject, &content, Shown::Live)?;
-    let found = found.map_or_else(|| find(view, &request.subject, &content, shown), |live| Ok(Some(live)))?;
+    let candidate = candidate(view, request)?;
+    let found = find(view, &request.subject, &candidate, Shown::Live)?;
+    let found = found.map_or_else(|| find(view, &request.subject, &candidate, shown), |live| Ok(Some(live)))?;
     found.ok_or_else(|| ErrorKind::NoSchema.because("Schema not found"))
 }
 
@@ -52,7 +52,7 @@ pub fn test(view: &View, request: &Request, against: Option<Version>) -> Outcome
         found => found.transpose()?,
     };
     let mut candidate = candidate(view, request)?;
-    if only.is_none() && find(view, &request.subject, &candidate.content, Shown::Live)?.is_some() {
+    if only.is_none() && find(view, &request.subject, &candidate, Shown::Live)?.is_some() {
         return Ok(Vec::new());
     }
     check_as_new(&candidate)?;
@@ -66,13 +66,13 @@ pub fn plan(view: &View, request: &Request, now_ms: i64) -> Outcome<Registration
     names::check_subject(subject)?;
     let mut candidate = candidate(view, request)?;
     let (wanted_id, wanted_version) = (wanted.id.filter(|id| *id > 0), wanted.version.filter(|version| *version > 0));
-    let known = |content: &Content| {
+    let known = |candidate: &Candidate| {
         let is_wanted = |found: &Found| {
             wanted_id.is_none_or(|id| id == found.id) && wanted_version.is_none_or(|it| it == found.version)
         };
-        Ok::<_, RegistryError>(find(view, subject, content, Shown::Live)?.filter(is_wanted))
+        Ok::<_, RegistryError>(find(view, subject, candidate, Shown::Live)?.filter(is_wanted))
     };
-    if let Some(found) = known(&candidate.content)? {
+    if let Some(found) = known(&candidate)? {
         return Ok(Registration::Known(found));
     }
     let is_import = view.mode(subject) == Mode::Import;
@@ -80,7 +80,7 @@ pub fn plan(view: &View, request: &Request, now_ms: i64) -> Outcome<Registration
         let asked = candidate.content.clone();
         inherit(view, subject, &mut candidate)?;
         if candidate.content != asked
-            && let Some(found) = known(&candidate.content)?
+            && let Some(found) = known(&candidate)?
         {
             return Ok(Registration::Known(found));
         }
@@ -110,7 +110,7 @@ pub fn plan(view: &View, request: &Request, now_ms: i64) -> Outcome<Registration
     let guid = content.guid();
     let stored =
         StoredVersion { version, id: wanted_id.unwrap_or(0), registered_ms: now_ms, ..StoredVersion::default() };
-    let schema = Some(content.pack(guid, Some(&parsed))?);
+    let schema = Some(content.pack(guid, Some(&parsed), is_import)?);
     let mut edits = vec![
         Kind::Put(PutVersion { subject: subject.clone(), version: Some(stored), schema, picks_id: !is_import }).into(),
     ];
@@ -214,9 +214,35 @@ fn inherit(view: &View, subject: &str, Candidate { content, config, .. }: &mut C
     Ok(())
 }
 
-/// Finds the newest version with this text and these references. Metadata and rules count only if `wanted` has them.
-fn find(view: &View, subject: &str, wanted: &Content, shown: Shown) -> Outcome<Option<Found>> {
-    let guids = view.schemas.with_aliases(plain_guid(&wanted.text, &wanted.references));
+/// Finds the newest version with this text and these references. Metadata and rules count only if the
+/// candidate has them. A copied version also matches a text that differs only in order.
+fn find(view: &View, subject: &str, candidate: &Candidate, shown: Shown) -> Outcome<Option<Found>> {
+    let wanted = &candidate.content;
+    // An MD5 alone proves nothing, because two texts can be made to share one.
+    let has_text = |found: &Found| {
+        let is_printed =
+            |parsed: &Schema| parsed.text() == wanted.text || parsed.resolved().as_ref() == Some(&wanted.text);
+        view.content(found).is_ok_and(|stored| stored.text == wanted.text)
+            || view.parsed(found).is_ok_and(|parsed| is_printed(&parsed))
+    };
+    let exact = find_by(view, subject, wanted, shown, plain_guid(&wanted.text, &wanted.references), &has_text)?;
+    let Some(normalized) = exact.is_none().then(|| candidate.parsed.normalized().ok()).flatten() else {
+        return Ok(exact);
+    };
+    let is_alike =
+        |found: &Found| view.parsed(found).is_ok_and(|parsed| parsed.normalized().as_ref() == Ok(&normalized));
+    find_by(view, subject, wanted, shown, loose_guid(&normalized, &wanted.references), &is_alike)
+}
+
+fn find_by(
+    view: &View,
+    subject: &str,
+    wanted: &Content,
+    shown: Shown,
+    alias: Uuid,
+    has_text: &dyn Fn(&Found) -> bool,
+) -> Outcome<Option<Found>> {
+    let guids = view.schemas.with_aliases(alias);
     let mut alike =
         Vec::from_iter(guids.flat_map(|guid| view.uses_in(guid, subject)).filter(|found| shown.has(found.is_deleted)));
     alike.sort_by_key(|found| std::cmp::Reverse(found.version));
@@ -225,13 +251,7 @@ fn find(view: &View, subject: &str, wanted: &Content, shown: Shown) -> Outcome<O
         let has_contract =
             wanted.metadata.as_ref().is_none_or(|metadata| is_same(metadata, stored.metadata.as_ref(), found.version))
                 && wanted.rule_set.as_ref().is_none_or(|rules| *rules == stored.rule_set.clone().unwrap_or_default());
-        // An MD5 alone proves nothing, because two texts can be made to share one.
-        let has_text = || {
-            let is_printed =
-                |parsed: &Schema| parsed.text() == wanted.text || parsed.resolved().as_ref() == Some(&wanted.text);
-            stored.text == wanted.text || view.parsed(&found).is_ok_and(|parsed| is_printed(&parsed))
-        };
-        if stored.format == wanted.format && has_contract && has_text() {
+        if stored.format == wanted.format && has_contract && has_text(&found) {
             return Ok(Some(found));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::content::Entry;
 use super::copy::Copied;
-use super::names::{ALL_CONTEXTS, context_named, context_of, qualified};
+use super::names::{ALL_CONTEXTS, context_named, context_of, is_context, qualified};
 use super::settings::{Config, Mode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -72,7 +72,7 @@ impl Remote {
         Ok(Remote { url, authorization, session })
     }
 
-    /// Reads all contexts, with their deleted versions. The settings take two calls for each subject.
+    /// Reads all contexts, with their deleted versions. With the settings, it takes three calls for each subject.
     pub fn read_all(&self, with_settings: bool, progress: Progress<'_>) -> Result<Copied, RemoteError> {
         let listed: Vec<String> = self.optional("/contexts")?.unwrap_or_default();
         let contexts = BTreeSet::from_iter(listed.iter().map(|label| context_named(label)).chain([String::new()]));
@@ -93,7 +93,9 @@ impl Remote {
             }
         }
         for (done, subject) in subjects.iter().enumerate() {
-            if copied.versions.range((subject.clone(), 0)..=(subject.clone(), i32::MAX)).next().is_none() {
+            if with_settings
+                || copied.versions.range((subject.clone(), 0)..=(subject.clone(), i32::MAX)).next().is_none()
+            {
                 progress("reading subjects", done, subjects.len())?;
                 self.read_subject(subject, &mut copied)?;
             }
@@ -112,7 +114,12 @@ impl Remote {
         for (done, scope) in scopes.iter().enumerate().filter(|_| with_settings) {
             progress("reading configs and modes", done, scopes.len())?;
             copied.configs.extend(self.config(scope)?.map(|config| (scope.to_string(), config)));
-            copied.modes.extend(self.mode(scope)?.map(|mode| (scope.to_string(), mode)));
+            // Karapace tells the mode in force also for a subject that has none of its own.
+            let inherited = copied.modes.get(context_of(scope)).copied().unwrap_or(Mode::ReadWrite);
+            let mode = self
+                .mode(scope)?
+                .filter(|mode| is_context(scope) || (*mode, inherited) != (Mode::ReadWrite, Mode::ReadWrite));
+            copied.modes.extend(mode.map(|mode| (scope.to_string(), mode)));
         }
         Ok(copied)
     }
@@ -149,32 +156,42 @@ impl Remote {
         self.call::<Value>("DELETE", &format!("/subjects/{}/versions/{version}", encoded(subject)), None).map(drop)
     }
 
-    /// Not every registry marks deleted versions, so those are the ones that the list of live versions lacks.
+    /// Not every registry marks deleted versions, and Karapace takes the parameter `deleted` for its opposite. Then the
+    /// deleted versions are those that only one of the two lists has.
     fn read_listed(&self, prefix: &str, copied: &mut Copied, progress: Progress<'_>) -> Result<(), RemoteError> {
-        let (mut bytes, mut seen, mut live) = (0, BTreeSet::new(), BTreeSet::new());
-        let place =
-            |entry: &Entry| (qualified("", entry.subject.as_deref().unwrap_or_default()), entry.version.unwrap_or(0));
-        let mut has_marks = true;
-        self.pages(&format!("/schemas?deleted=true{prefix}"), |entry: Entry| {
-            bytes += entry.content.text.len();
-            has_marks &= entry.deleted.is_some();
-            progress("reading schemas", copied.versions.len(), 0)?;
-            let is_new = seen.insert(place(&entry));
-            copied.add(entry);
-            if bytes > TEXT_BYTES_MAX { Err(too_much()) } else { Ok(is_new) }
-        })?;
-        if !has_marks {
-            self.pages(&format!("/schemas?deleted=false{prefix}"), |entry: Entry| Ok(live.insert(place(&entry))))?;
-            for place in seen {
-                copied.versions.entry(place.clone()).and_modify(|entry| entry.deleted = Some(!live.contains(&place)));
+        let (mut bytes, mut has_marks, mut lists) = (0, true, [BTreeSet::new(), BTreeSet::new()]);
+        for (list, deleted) in lists.iter_mut().zip([true, false]) {
+            self.pages(&format!("/schemas?deleted={deleted}{prefix}"), |entry: Entry| {
+                bytes += entry.content.text.len();
+                has_marks &= entry.deleted.is_some();
+                progress("reading schemas", copied.versions.len(), 0)?;
+                let (subject, version) = entry.place();
+                copied.add(entry);
+                if bytes > TEXT_BYTES_MAX {
+                    Err(too_much())
+                } else {
+                    Ok(list.insert((qualified("", &subject), version)))
+                }
+            })?;
+            if has_marks && !list.is_empty() {
+                return Ok(());
             }
+        }
+        for place in lists[0].union(&lists[1]) {
+            let is_deleted = !lists.iter().all(|list| list.contains(place));
+            copied.versions.entry(place.clone()).and_modify(|entry| entry.deleted = Some(is_deleted));
         }
         Ok(())
     }
 
+    /// Reads the versions of a subject that the list of all schemas has left out.
     fn read_subject(&self, subject: &str, copied: &mut Copied) -> Result<(), RemoteError> {
         let path = format!("/subjects/{}/versions", encoded(subject));
-        let all: Vec<i32> = self.optional(&format!("{path}?deleted=true"))?.unwrap_or_default();
+        let mut all: Vec<i32> = self.optional(&format!("{path}?deleted=true"))?.unwrap_or_default();
+        all.retain(|version| !copied.versions.contains_key(&(subject.to_string(), *version)));
+        if all.is_empty() {
+            return Ok(());
+        }
         let live: BTreeSet<i32> = self.optional(&path)?.unwrap_or_default();
         for version in all {
             let entry: Entry = self.get(&format!("{path}/{version}?deleted=true"))?;
@@ -236,10 +253,12 @@ impl Remote {
             (path.split('?').next().unwrap_or_default(), body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&body));
         if status != 200 {
             let error: Value = serde_json::from_slice(body).unwrap_or_default();
-            let said = error["message"]
-                .as_str()
-                .filter(|_| error["error_code"].is_number())
-                .unwrap_or("it may be no schema registry");
+            let said =
+                error["message"].as_str().filter(|_| error["error_code"].is_number()).unwrap_or(if method == "GET" {
+                    "it may be no schema registry"
+                } else {
+                    "it may lack the mode IMPORT"
+                });
             let advice = if matches!(status, 401 | 403) { "; check the credentials" } else { "" };
             return Err(failed(status, format!("refuses {method} {route} with status {status}: {said:.400}{advice}")));
         }

@@ -7,6 +7,7 @@ use super::names::{self, ALL_CONTEXTS, context_of, is_context, qualified};
 use super::view::{Shown, View};
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::levels::Feature;
+use highwater_metadata::schemas::state::ID_DISTANCE;
 use highwater_proto::metadata::schema_edit::Kind;
 use highwater_proto::metadata::{SchemaEdit, SchemasChange, SetSchemaSettings};
 use serde::{Deserialize, Serialize};
@@ -180,6 +181,9 @@ impl View {
 pub fn plan_config(view: &View, scope: &str, fields: Option<&Map<String, Value>>) -> Outcome<SchemasChange> {
     names::check_scope(scope)?;
     let config = fields.map(|fields| changed(view.own_config(scope).unwrap_or_default(), fields)).transpose()?;
+    if is_context(scope) && config.as_ref().is_some_and(|config| config.alias.is_some()) {
+        return Err(ErrorKind::InvalidConfig.because("Only a subject can have an alias."));
+    }
     let config = json(&config.filter(|config| *config != Config::default()));
     check_size(&config)?;
     view.check_writable(scope)?;
@@ -194,12 +198,19 @@ pub fn plan_mode(view: &View, scope: &str, mode: Option<Mode>, is_forced: bool) 
     if mode == Some(Mode::Import) && view.mode(scope) != Mode::Import && !is_forced {
         let prefix = if scope == ALL_CONTEXTS { ":*:" } else { scope };
         if view.subjects(prefix, Shown::Live).any(|subject| is_context(scope) || **subject == *scope) {
-            return Err(ErrorKind::NotPermitted
-                .because("Cannot import since found existing subjects. Add force=true to import beside them."));
+            return Err(ErrorKind::NotPermitted.because(
+                "Cannot import since found existing subjects. Add force=true, or --force, to import beside them.",
+            ));
         }
         planned.revision = Some(view.schemas.revision);
     }
     Ok(planned)
+}
+
+/// Lets new ids begin far above all present ones, and returns the first.
+pub fn plan_skip(view: &View) -> Outcome<(SchemasChange, i32)> {
+    let next = view.schemas.id_above_all().saturating_add(ID_DISTANCE);
+    Ok((change(view, Kind::NextIdMin(next).into()), next))
 }
 
 pub(crate) fn check_size(config: &str) -> Outcome<()> {

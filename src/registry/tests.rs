@@ -25,6 +25,19 @@ fn a_copy_puts_each_version_behind_those_that_it_needs_and_survives_a_circle() {
 }
 
 #[test]
+fn two_prints_of_a_schema_with_a_reference_compare_as_equal() {
+    let with_text =
+        |text: &str, entry: Entry| Entry { content: Content { text: text.into(), ..entry.content.clone() }, ..entry };
+    let mut copied = Copied::default();
+    copied.add(with_text(r#"{"type":"fixed","name":"p.F","size":1}"#, entry("f", 1, &[])));
+    let [full, short] = ["p.F", "F"].map(|name| {
+        let text = format!(r#"{{"type":"record","name":"p.R","fields":[{{"name":"f","type":"{name}"}}]}}"#);
+        copied.comparable_text(&with_text(&text, entry("r", 1, &["f"])))
+    });
+    assert_eq!(full, short);
+}
+
+#[test]
 fn the_guid_of_a_plain_schema_is_the_md5_of_its_text() {
     let content = Content { text: r#""string""#.into(), ..Content::default() };
     assert_eq!(content.guid().simple().to_string(), "095d71cf12556b9d5e330ad575b3df5d");

@@ -1,8 +1,12 @@
 //! Moves a registry with its ids: by `schema import` and `export`, and by a link.
 
 use super::shell::Shell;
-use crate::support::Cluster;
+use crate::support::{Cluster, ports};
 use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Gives the other cluster versions with references, deletions, contexts and settings, and records.
 const SOURCE: [(&str, &str); 4] = [
@@ -51,6 +55,10 @@ fn an_import_keeps_all_ids_and_an_export_brings_new_schemas_back() {
     ]);
     shell.play(&IS_COPIED);
     shell.play(&[
+        (
+            "highwater schema config set -s bill compatibility=NONE; highwater schema import $OTHER_URL",
+            "'bill' keeps its own config",
+        ),
         ("highwater schema import $OTHER_URL -o json", r#""copied": 0"#),
         ("highwater schema register clicks-value click.json", "with id 100005"),
         ("highwater schema export $OTHER_URL --dry-run", "would copy 1 version"),
@@ -88,7 +96,8 @@ fn a_link_follows_a_registry_until_its_topics_are_promoted() {
         ("post new broken.avsc", r#""id":100006"#),
         // Both add a third version, and an import keeps the records of the other one readable.
         ("sed s/note/here/ noted.avsc > here.avsc; sed s/note/there/ noted.avsc > there.avsc; post orders-value here.avsc", r#""version":3"#),
-        ("other post orders-value there.avsc; highwater schema import $OTHER_URL", "kept as the deleted version 4"),
+        ("!other post orders-value there.avsc; highwater mirror verify old --wait 1s", "has gained 1 version since the promotion"),
+        ("highwater schema import $OTHER_URL", "kept as the deleted version 4"),
         ("rest GET /schemas/ids/6/schema; highwater schema import $OTHER_URL", "copied 0 versions"),
         ("!other highwater mirror reverse back --source $HIGHWATER_BOOTSTRAP --topics orders --schemas $URL", "delete it here permanently"),
         ("other rest DELETE /subjects/orders-value/versions/3; other rest DELETE '/subjects/orders-value/versions/3?permanent=true'", ""),
@@ -143,5 +152,55 @@ fn a_copy_begins_its_ids_above_those_that_a_promoted_source_will_give_out() {
     shell.play(&[
         ("other post a long.avsc; highwater schema import $OTHER_URL; other highwater schema import $URL", ""),
         ("post b string.avsc; other post c order.avsc", r#""id":200002"#),
+        ("highwater schema skip-ids; post d noted.avsc", r#""id":200003"#),
+    ]);
+}
+
+/// Serves two versions with sorted keys, of which the first is deleted. As in Karapace, `deleted=true` hides that one,
+/// and each subject seems to have a mode. Once `is_wiped` is set, it has other schemas.
+fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {
+    let version = |number: i32, text: &str| json!({ "subject": "a", "version": number, "id": number, "schemaType": "JSON", "schema": text });
+    for mut stream in listener.incoming().map_while(Result::ok) {
+        let head =
+            Vec::from_iter(BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()));
+        let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+        let live =
+            version(2, if is_wiped.load(Ordering::Relaxed) { "false" } else { r#"{"title":"A","type":"object"}"# });
+        let body = match path.split("&offset").next().unwrap_or_default() {
+            "/subjects?deleted=true" => json!(["a"]),
+            "/schemas?deleted=true" => json!([live]),
+            "/schemas?deleted=false" => json!([version(1, "true"), live]),
+            "/mode/a" => json!({ "mode": "READWRITE" }),
+            _ => Value::Null,
+        };
+        let (status, body) = (if body.is_null() { 404 } else { 200 }, body.to_string());
+        let _ =
+            write!(stream, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    }
+}
+
+#[test]
+fn a_link_copies_a_registry_with_the_habits_of_karapace_and_stops_at_a_wiped_one() {
+    let ((_here, other, shell), (listener, port), is_wiped) =
+        (pair("schemas-odd"), ports::listen(), Arc::new(AtomicBool::new(false)));
+    let flag = is_wiped.clone();
+    std::thread::spawn(|| serve_odd_registry(listener, flag));
+    other.create_topic("orders", 1, 1, &[]);
+    shell.write("unsorted.json", r#"{"type":"object","title":"A"}"#);
+    shell.play(&[
+        (
+            &format!(
+                "highwater mirror create old --source $OTHER_KAFKA --topics orders --schemas http://127.0.0.1:{port}"
+            ),
+            "",
+        ),
+        ("rest GET /schemas/ids/1/schema; rest GET /subjects/a/versions", "true[2]"),
+        ("highwater schema register a unsorted.json", "already, as version 2"),
+        ("!rest GET /mode/a", "40409"),
+    ]);
+    is_wiped.store(true, Ordering::Relaxed);
+    shell.play(&[
+        ("~highwater mirror status old", "it may be another registry"),
+        ("rest GET /subjects/a/versions", "[2]"),
     ]);
 }

@@ -147,6 +147,7 @@ fn listed(path: &str) -> Option<Method> {
         "Schemas/Register" => change(Operator, Some(registration)),
         "Schemas/Delete" => change(Operator, fields!(DeleteSubjectRequest: subject, version, permanent)),
         "Schemas/AlterSettings" => change(Operator, fields!(AlterSchemaSettingsRequest: scope, config, mode, force)),
+        "Schemas/SkipIds" => change(Operator, None),
         "Schemas/Import" => change(Operator, Some(schema_import)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
         "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name, give_up_dead_letters)),

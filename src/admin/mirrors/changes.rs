@@ -1,6 +1,7 @@
 //! Pauses, resumes and deletes links and their topics.
 
 use super::links::{self, LinkTopics, Links};
+use super::schemas;
 use super::{bans, last_copies};
 use highwater_ids::TopicId;
 use highwater_metadata::image::mirrors::{Fault, Link, MirrorState, MirrorTopic};
@@ -103,6 +104,9 @@ pub(crate) async fn delete(
     }
     if !losses.is_empty() {
         response.warnings.push(format!("records may be lost: {}", listed(&losses)));
+    }
+    if chosen.link.settings.schemas().is_some() {
+        response.warnings.extend(schemas::after_takeover(links, &chosen.link).await);
     }
     Ok(response)
 }

@@ -7,11 +7,12 @@ use highwater_mirror::sync::error::SyncError;
 use highwater_mirror::sync::schemas::{self, Round, SchemaReader};
 use highwater_text::words::counted;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The least time for a copy. A failover waits this long too, because the source's registry may have outlived its
 /// brokers.
 const COPY_WAIT_MIN: Duration = Duration::from_secs(3);
+const COMPARISON_WAIT: Duration = Duration::from_secs(10);
 
 /// Copies the source's registry now, if the link follows one.
 pub(crate) async fn copy_until(links: &Links, link: &Link, round: Round, deadline: Instant) -> Result<(), SyncError> {
@@ -22,8 +23,12 @@ pub(crate) async fn copy_until(links: &Links, link: &Link, round: Round, deadlin
 }
 
 /// Adds what stands in the way of copying the registry, before a link is created or reversed.
-pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, report: &mut Report) {
+pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, is_reversal: bool, report: &mut Report) {
     if settings.schemas().is_none() {
+        if is_reversal && !links.image().schemas.is_empty() {
+            let problem = "This cluster has schemas, but the link will not copy those of the other one.";
+            report.add(Severity::Warning, "schemas", "", problem, "Add --schemas with the other registry's URL.");
+        }
         return;
     }
     if let Some(other) = links.image().mirrors.link_of_schemas().filter(|other| other.name != name) {
@@ -53,7 +58,7 @@ pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, re
             }
             let problem = format!(
                 "The source has {}. This registry is read-only until all topics are promoted.",
-                counted(planned.copied + planned.present, "version")
+                counted(planned.copied + planned.present + planned.conflict_count, "version")
             );
             report.add(
                 Severity::Note,
@@ -66,9 +71,27 @@ pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, re
     }
 }
 
+/// Compares the source's registry with this one after the copying has ended. Returns the difference, or why there was
+/// no comparison.
+pub(crate) async fn left_behind(links: &Links, link: &Link) -> Option<Result<Option<String>, String>> {
+    let source = links.copier.engine.source(link);
+    let counting = timeout(COMPARISON_WAIT, SchemaReader::left_behind(&links.copier.context, &source, &link.settings));
+    Some(match counting.await.unwrap_or_else(|_| Some(Err(SyncError::Local("it responds too slowly".into()))))? {
+        Ok(count) => Ok((count > 0).then(|| {
+            let versions = counted(count as u64, "version");
+            format!(
+                "the source's registry has gained {versions} since the promotion; `highwater schema import` copies them"
+            )
+        })),
+        Err(error) => Err(format!("the source's registry was not compared: {error}")),
+    })
+}
+
 /// Lets the registry take changes if a promotion or a failover has taken the link's last topics. Returns a warning.
 pub(crate) async fn after_takeover(links: &Links, link: &Link) -> Option<String> {
-    link.settings.schemas()?;
+    if link.settings.schemas().is_none() {
+        return left_behind(links, link).await?.unwrap_or_else(Some);
+    }
     let ended = schemas::end_if_promoted(&links.copier.context, &link.name).await;
     let is_followed = links.image().mirrors.link_of_schemas().is_some();
     Some(match ended {

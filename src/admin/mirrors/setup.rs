@@ -36,7 +36,7 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
     let too_slow = |_| Status::unavailable(format!("the source was not examined within {CHECK_TIMEOUT:?}"));
     let mut report = timeout(CHECK_TIMEOUT, check.run()).await.map_err(too_slow)?;
     if !report.has_errors() {
-        schemas::check(links, &name, &settings, &mut report).await;
+        schemas::check(links, &name, &settings, false, &mut report).await;
         report.findings.sort_by_key(|finding| Reverse(finding.severity));
     }
     if !creates || report.has_errors() {
@@ -87,7 +87,7 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
     }
     let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
     let losses = reversal.measure(&mut report).await?;
-    schemas::check(links, &name, &settings, &mut report).await;
+    schemas::check(links, &name, &settings, true, &mut report).await;
     report.findings.sort_by_key(|finding| Reverse(finding.severity));
     if report.has_errors() {
         return Ok(encode(report));

@@ -165,8 +165,8 @@ pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Res
     }
     warnings.extend(consequences(&image, &link, &names));
     if schemas::copy_until(&links, &link, Round::Quick, Instant::now()).await.is_err() {
-        let missing = "the source's newest schemas may be missing, so some records may not be decodable; `highwater schema \
-             import` adds them once the source responds";
+        let missing = "the source's newest schemas may be missing, so some records may not be decodable; \
+                       `highwater schema import` adds them once the source responds";
         warnings.push(missing.into());
     }
     warnings.extend(schemas::after_takeover(&links, &link).await);

@@ -12,14 +12,16 @@ use highwater_records::partitioner::partition_of;
 use highwater_records::validate::ValidBatches;
 use highwater_registry::Registry;
 use highwater_registry::error::ErrorKind;
-use highwater_registry::names::qualified;
+use highwater_registry::names::{qualified, subject_of};
 use highwater_registry::validation::{self, BATCH_BYTES_MAX};
+use highwater_registry::view::Shown;
 use highwater_replica::error::PartitionError;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
 use highwater_replica::produce::topic_rules::ProduceRules;
 use highwater_replica::request::HighWatermarkWait;
 use highwater_schema::bounds::Steps;
+use highwater_schema::framing::Part;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -47,27 +49,29 @@ pub(crate) fn choose_partition(topic: &Topic, key: Option<&[u8]>) -> i32 {
 
 /// Replaces the JSON of a key or a value that has a subject by its stored form.
 pub(crate) async fn encode(registry: &Registry, request: SendRecordRequest) -> Result<SendRecordRequest, Status> {
-    if request.key_subject.is_empty() && request.value_subject.is_empty() {
+    if request.key_subject.is_empty() && request.value_subject.is_empty() && !request.uses_topic_subjects {
         return Ok(request);
     }
     registry.refresh().await;
     let encoding = registry.read(move |view| {
-        let encoded = |noun: &str, subject: &str, json: &Option<Vec<u8>>| match json {
-            Some(json) if !subject.is_empty() => match view.encode(&qualified("", subject), json) {
-                Err(error) => Err(error.kind.because(format!("the {noun} was not sent: {error}"))),
-                encoded => encoded.map(Some),
-            },
-            other => Ok(other.clone()),
+        let encoded = |part: Part, named: &str, json: &Option<Vec<u8>>| {
+            let own = view.resolve_alias(&subject_of(&request.topic, part));
+            let own =
+                Some(own).filter(|own| request.uses_topic_subjects && view.check_subject(own, Shown::Live).is_ok());
+            let subject = if named.is_empty() { own } else { Some(qualified("", named)) };
+            let (Some(subject), Some(json)) = (subject, json) else { return Ok(json.clone()) };
+            view.encode(&subject, json)
+                .map(Some)
+                .map_err(|error| error.kind.because(format!("the {} was not sent: {error}", part.name())))
         };
-        let (key, value) = (
-            encoded("key", &request.key_subject, &request.key)?,
-            encoded("value", &request.value_subject, &request.value)?,
-        );
+        let key = encoded(Part::Key, &request.key_subject, &request.key)?;
+        let value = encoded(Part::Value, &request.value_subject, &request.value)?;
         Ok(SendRecordRequest {
             key,
             value,
             key_subject: String::new(),
             value_subject: String::new(),
+            uses_topic_subjects: false,
             ..request.clone()
         })
     });

@@ -81,8 +81,13 @@ impl Schemas for SchemasService {
         messages::add_all(&mut copied, versions, scopes).map_err(errors::of_registry)?;
         let report =
             self.parts.registry.copy(Arc::new(copied), Origin::Import, dry_run).await.map_err(errors::of_registry)?;
-        let CopyReport { copied, present, settings, conflicts, conflict_count, warnings } = report;
+        let CopyReport { copied, present, settings, conflicts, conflict_count, warnings, .. } = report;
         Ok(Response::new(ImportSchemasResponse { copied, present, settings, conflict_count, conflicts, warnings }))
+    }
+
+    async fn skip_ids(&self, _: Request<SkipSchemaIdsRequest>) -> Reply<SkipSchemaIdsResponse> {
+        let next_id = self.parts.registry.change(settings::plan_skip).await.map_err(errors::of_registry)?;
+        Ok(Response::new(SkipSchemaIdsResponse { next_id }))
     }
 
     async fn export(&self, request: Request<ExportSchemasRequest>) -> Reply<ExportSchemasResponse> {

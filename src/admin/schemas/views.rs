@@ -8,7 +8,7 @@ use highwater_registry::view::{Found, Shown, View};
 use highwater_schema::breaks::Direction;
 use highwater_schema::framing::SchemaId;
 use highwater_schema::json::Json;
-use highwater_schema::source::Import;
+use highwater_schema::source::{Format, Import};
 use similar::{Algorithm, capture_diff_slices};
 
 const SUBJECTS_MAX: u32 = 1_000;
@@ -156,7 +156,12 @@ fn text_lines(view: &View, found: &Found) -> Outcome<Vec<String>> {
 /// Also has lines for the references, the metadata and the rules, because a version may differ only in those.
 fn all_lines(view: &View, found: &Found) -> Outcome<Vec<String>> {
     let SchemaVersion { text, references, metadata, rule_set, .. } = messages::of_entry(view.entry(found)?);
-    let mut lines = laid_out(&text);
+    // A copied text may have its keys in another order than the next version.
+    let printed = view.parsed(found).ok().and_then(|parsed| match parsed.format() {
+        Format::Protobuf => Some(parsed.text().to_string()),
+        Format::Avro | Format::Json => parsed.normalized().ok(),
+    });
+    let mut lines = laid_out(&printed.unwrap_or(text));
     lines.extend(
         references.iter().map(|one| format!("reference {}: version {} of {}", one.name, one.version, one.subject)),
     );

@@ -1,4 +1,4 @@
-//! `highwater schema config`: the config and the mode of a subject, of a context, or of the default context.
+//! `highwater schema config` and `skip-ids`: the settings of a subject or a context, and the next id.
 
 use crate::cells;
 use crate::cluster_access::{SchemasClient, schema_error};
@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use highwater_proto::admin::{
-    AlterSchemaSettingsRequest, DescribeSchemaSettingsRequest, SchemaScope, SchemaSettingsInForce,
+    AlterSchemaSettingsRequest, DescribeSchemaSettingsRequest, SchemaScope, SchemaSettingsInForce, SkipSchemaIdsRequest,
 };
 use highwater_registry::names::context_named;
 use highwater_registry::settings::Config as RegistryConfig;
@@ -37,8 +37,7 @@ pub(super) struct Config {
     #[arg(long, short = 's', global = true, value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
     /// The context whose settings are meant
-    #[arg(long, global = true, value_name = "NAME", conflicts_with = "subject")]
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, global = true, value_name = "NAME", conflicts_with = "subject", value_parser = context)]
     context: Option<String>,
 }
 
@@ -64,7 +63,7 @@ enum Command {
 }
 
 pub(super) async fn run(config: Config, mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
-    let scope = config.subject.or(config.context.as_deref().map(context_named)).unwrap_or_default();
+    let scope = config.subject.or(config.context).unwrap_or_default();
     let response = match config.command {
         Command::List => client.describe_settings(DescribeSchemaSettingsRequest { scope }).await,
         Command::Set { settings, force } => {
@@ -78,6 +77,24 @@ pub(super) async fn run(config: Config, mut client: SchemasClient, format: Forma
         }
     };
     print(response.map_err(schema_error)?.into_inner(), format)
+}
+
+pub(super) async fn skip_ids(mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
+    let next_id = client.skip_ids(SkipSchemaIdsRequest {}).await.map_err(schema_error)?.into_inner().next_id;
+    match format {
+        Format::Json => output::json(&json!({ "next_id": next_id })),
+        Format::Table => output::line(format!("new schemas get ids from {next_id} on")),
+    }
+}
+
+/// Returns the stored form of a context's name.
+pub(super) fn context(name: &str) -> Result<String, String> {
+    let name = name.trim_matches(':');
+    if name.is_empty() || name.contains(':') {
+        Err("a context's name is not empty, and has no colon".into())
+    } else {
+        Ok(context_named(name))
+    }
 }
 
 /// A setting without a value is removed.

@@ -37,7 +37,7 @@ pub(super) async fn run(export: Export, mut client: SchemasClient, format: Forma
     if !export.dry_run {
         let target = remote.clone();
         let written = threads::spawn_blocking(move || write(&target, &ours, &theirs, &missing, format).map(|()| ours));
-        let ours = written.await?.context("the export is not complete; run it again")?;
+        let ours = written.await?.context("the export is not complete")?;
         let left = lacking(&ours, &other_registry::read(&remote, false, format).await?)?.len() as u64;
         ensure!(left == 0, "{} accepted all, but then lacked {}", remote.url, counted(left, "version"));
     }
@@ -84,7 +84,9 @@ fn lacking<'a>(ours: &'a Copied, theirs: &Copied) -> anyhow::Result<Vec<&'a Entr
         let at_place = theirs.versions.get(&(subject.clone(), *version));
         let of_id = by_id.get(&(context_of(subject), entry.id));
         at_place.is_some_and(|other| other.id != entry.id)
-            || of_id.is_some_and(|other| !entry.content.is_like(&other.content))
+            || of_id.is_some_and(|other| {
+                entry.content.text != other.content.text && ours.comparable_text(entry) != theirs.comparable_text(other)
+            })
     };
     let conflicts = Vec::from_iter(
         ours.versions.iter().filter(differs).map(|((subject, version), _)| format!("{subject}:{version}")),

@@ -9,7 +9,7 @@ use clap::Args;
 use highwater_proto::admin::{ImportSchemasRequest, ImportSchemasResponse};
 use highwater_registry::copy::Copied;
 use highwater_registry::messages;
-use highwater_registry::names::{ALL_CONTEXTS, context_label, context_named, context_of, is_context};
+use highwater_registry::names::{ALL_CONTEXTS, context_label, context_of, is_context};
 use highwater_registry::settings::Mode;
 use highwater_text::words::counted;
 use prost::Message;
@@ -24,7 +24,7 @@ pub(super) struct Import {
     #[command(flatten)]
     source: OtherRegistry,
     /// Put the source's default context into this context, for a source whose ids are taken here
-    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = super::config::context)]
     context: Option<String>,
     /// Only tell what would be copied
     #[arg(long)]
@@ -32,7 +32,7 @@ pub(super) struct Import {
 }
 
 pub(super) async fn run(import: Import, mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
-    let (remote, context) = (import.source.open()?, import.context.as_deref().map(context_named).unwrap_or_default());
+    let (remote, context) = (import.source.open()?, import.context.unwrap_or_default());
     let mut source = other_registry::read(&remote, true, format).await?.into_context(&context);
     // People freeze the source for the move. This registry is then the one that takes new schemas.
     let is_frozen = |scope: &str| {
@@ -54,7 +54,7 @@ pub(super) async fn run(import: Import, mut client: SchemasClient, format: Forma
         ensure!(left.copied + left.conflict_count == 0, "the source changed during the import; run it again");
     }
     if may_change {
-        let advice = "set its mode to READONLY and import once more, before consumers move here";
+        let advice = "import once more when no client registers there any longer";
         report.warnings.push(format!("the source still takes new schemas, which this cluster will lack; {advice}"));
     }
     report.warnings.iter().for_each(|warning| output::note(&format!("warning: {}", warning.replace('\n', " "))));

@@ -29,8 +29,8 @@ const TOPICS_INTERVAL: Duration = Duration::from_secs(2);
 /// Configs and ACLs are compared in one of this many rounds of topics.
 const ROUNDS_PER_FULL_ROUND: u64 = 2;
 const SCHEMAS_INTERVAL: Duration = Duration::from_secs(2);
-/// The configs and modes of a registry are compared in one of this many rounds.
-const SCHEMA_ROUNDS_PER_FULL_ROUND: u64 = 10;
+/// After a comparison of all configs and modes of a registry, the next one waits this many times as long as it took.
+const FULL_SCHEMAS_PAUSE_FACTOR: u32 = 20;
 /// A promotion ends the copying of schemas itself, unless it is interrupted. A link that was just replaced or reversed
 /// also has only promoted topics for a moment, and must go on.
 const SCHEMAS_END_WAIT: Duration = Duration::from_secs(60);
@@ -202,8 +202,8 @@ impl Copier {
     }
 
     async fn follow_schemas(&self, name: &str) {
-        let mut unfinished_at = clock::now();
-        for number in 0u64.. {
+        let (mut unfinished_at, mut full_at) = (clock::now(), clock::now());
+        loop {
             let (began, mut problems) = (clock::now(), Vec::new());
             if schemas::finished_link(&self.context.quorum.image(), name).is_none() {
                 unfinished_at = began;
@@ -213,12 +213,15 @@ impl Copier {
                     .extend(schemas::end_if_promoted(&self.context, name).await.err().map(|error| error.to_string()));
             }
             if let Some(link) = self.running_link(name).filter(|_| self.is_first_broker()) {
-                let round = if number % SCHEMA_ROUNDS_PER_FULL_ROUND == 0 { Round::Full } else { Round::Quick };
+                let round = if began >= full_at { Round::Full } else { Round::Quick };
                 problems.extend(
                     self.schemas_round(&link, round)
                         .await
                         .map_or_else(|error| vec![error.to_string()], |report| report.conflicts),
                 );
+                if round == Round::Full {
+                    full_at = began + (clock::now() - began) * FULL_SCHEMAS_PAUSE_FACTOR;
+                }
             }
             self.note(
                 name,

@@ -4,6 +4,7 @@
 use super::context::SyncContext;
 use super::error::SyncError;
 use crate::source::client::Source;
+use crate::source::error::SourceError;
 use crate::source::offsets::OffsetQuery;
 use highwater_ids::{Offset, TopicId};
 use highwater_metadata::image::Image;
@@ -18,7 +19,11 @@ use highwater_registry::journal;
 use highwater_registry::remote::{Remote, RemoteError, TEXT_BYTES_MAX};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::timeout;
 
+/// The link's option that keeps the source's registry after the copying has ended.
+const FORMER_SCHEMAS: &str = "former.schemas";
+const IDENTITY_WAIT: Duration = Duration::from_secs(1);
 const FETCH_BYTES: i32 = 4 << 20;
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The longest time for one read of the whole source.
@@ -42,7 +47,7 @@ pub struct SchemaReader {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Round {
-    /// Leaves out the configs and modes of a REST API, which take two calls for each subject.
+    /// Leaves out the configs and modes of a REST API, which take three calls for each subject.
     Quick,
     Full,
     DryRun,
@@ -66,17 +71,37 @@ impl SchemaReader {
         {
             return Ok(CopyReport::default());
         }
-        let revision = image.schemas.revision;
-        let copied = match is_url(schemas) {
-            true => Arc::new(read_api(source, schemas, round).await?),
-            false => self.read_topic(source, schemas).await?,
-        };
+        let (revision, copied) = (image.schemas.revision, self.read(source, schemas, round).await?);
         let copying = context.registry.copy(copied, Origin::Link(revision), round == Round::DryRun);
         let mut report = copying.await.map_err(|error| SyncError::Local(error.to_string()))?;
         report.warnings.extend(
             self.skipped.iter().map(|(count, first)| format!("{count} records of {schemas} are skipped; {first}")),
         );
         Ok(report)
+    }
+
+    /// Counts the versions that the source has gained since the promotion. Returns `None` if the link never copied any.
+    pub async fn left_behind(
+        context: &SyncContext,
+        source: &Source,
+        settings: &LinkSettings,
+    ) -> Option<Result<usize, SyncError>> {
+        let schemas = settings.options.get(FORMER_SCHEMAS).filter(|_| settings.schemas().is_none())?;
+        let copied = SchemaReader::default().read(source, schemas, Round::Quick).await;
+        context.registry.refresh().await;
+        Some(copied.map(|copied| copied.ids_unknown_to(&context.registry.view())))
+    }
+
+    async fn read(&mut self, source: &Source, schemas: &str, round: Round) -> Result<Arc<Copied>, SyncError> {
+        if !is_url(schemas) {
+            return self.read_topic(source, schemas).await;
+        }
+        // The registry may outlive its brokers, but it is another one if they are.
+        if let Ok(Err(error @ SourceError::Replaced { .. })) = timeout(IDENTITY_WAIT, source.metadata(Some(&[]))).await
+        {
+            return Err(error.into());
+        }
+        read_api(source, schemas, round).await.map(Arc::new)
     }
 
     async fn read_topic(&mut self, source: &Source, name: &str) -> Result<Arc<Copied>, SyncError> {
@@ -180,7 +205,8 @@ pub async fn end_if_promoted(context: &SyncContext, name: &str) -> Result<bool, 
     let image = context.quorum.image();
     let Some(link) = finished_link(&image, name) else { return Ok(false) };
     let mut settings = link.settings.clone();
-    settings.options.remove(SCHEMAS_OPTION);
+    let former = settings.options.remove(SCHEMAS_OPTION);
+    settings.options.extend(former.map(|schemas| (FORMER_SCHEMAS.to_string(), schemas)));
     context
         .submit_all(Intent::ChangeMirrors(vec![MirrorChange::AlterLink { name: name.to_string(), settings }]))
         .await?;

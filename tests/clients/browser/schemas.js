@@ -17,7 +17,7 @@ play(async (ui, html) => {
   await ui.sees("#record-0-0 summary", '{"id":1,"customer":{"age":17}}');
 
   await ui.click("Send a record");
-  await ui.submit({ value: '{"id": 3, "customer": {}}', value_subject: "orders-value" });
+  await ui.submit({ value: '{"id": 3, "customer": {}}' });
   await ui.sees("dialog[open] .outcome", "Order.customer.age");
   await ui.submit({ value: '{"id": 3, "customer": {"age": 70}}' });
   await ui.sees("#toasts", "at offset 2");

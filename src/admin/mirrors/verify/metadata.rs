@@ -3,6 +3,7 @@
 use super::offsets::{FirstSeen, OffsetComparison};
 use super::outcome::Outcome;
 use crate::mirrors::links::{self, LinkTopics, Links};
+use crate::mirrors::schemas;
 use highwater_admin_api::access::sentence;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Link;
@@ -15,7 +16,7 @@ use highwater_mirror::sync::error::SyncError;
 use highwater_mirror::sync::schemas::Round;
 use highwater_mirror::sync::selection::{Selection, is_brokers_topic};
 use highwater_proto::admin::{MirrorSourceEnd, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse};
-use highwater_text::words::{listed, named};
+use highwater_text::words::{counted, listed, named};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -168,7 +169,11 @@ impl Comparison<'_> {
 
     async fn schemas(&self, outcome: &mut Outcome) {
         if self.link.settings.schemas().is_none() {
-            return;
+            return match schemas::left_behind(self.links, &self.link).await {
+                Some(Ok(Some(difference))) => outcome.differs("schemas", difference),
+                Some(Err(reason)) => outcome.note("schemas", reason),
+                _ => {}
+            };
         }
         match self.links.copier.schemas_round(&self.link, Round::DryRun).await {
             Err(error) => outcome.unchecked("schemas", error),
@@ -178,11 +183,11 @@ impl Comparison<'_> {
                     .conflicts
                     .iter()
                     .for_each(|conflict| outcome.differs("schemas", format!("cannot copy {conflict}")));
-                if report.copied + report.settings > 0 {
-                    outcome.differs(
-                        "schemas",
-                        format!("{} versions and {} configs or modes are not copied", report.copied, report.settings),
-                    );
+                if report.copied > 0 {
+                    outcome.differs("schemas", format!("this cluster is {} behind", counted(report.copied, "version")));
+                }
+                if let Some(scope) = report.first_scope {
+                    outcome.differs("schemas", format!("the config or the mode of {scope} is not copied yet"));
                 }
             }
         }
