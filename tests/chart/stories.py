@@ -146,6 +146,8 @@ def life():
     wait_for("the Service has its pods", lambda: all(NETWORK.backends.values()))
     with urllib.request.urlopen(f"http://{HOST}:9094/") as console:
         assert "<html" in console.read().decode()
+    with urllib.request.urlopen(f"http://{HOST}:8081/subjects") as registry:
+        assert json.load(registry) == []
     assert len({pod(number).spec["nodeName"] for number in range(3)}) == 3
     pod(0).execute(f"highwater topic create orders --partitions {PARTITIONS} --config {THROTTLED}=*")
     inside = {"bootstrap.servers": SERVICE}
@@ -395,6 +397,8 @@ def security():
     wait_for("the Service has its pods", lambda: all(NETWORK.backends.values()))
     assert scrape("a wrong token") == 401 and scrape(secret("highwater-tokens", "viewer")) == 200
     password = secret("shop-login", "password")
+    subjects = f"curl -sS --noproxy '*' --cacert ca.crt https://{HOST}:8081/subjects"
+    assert "401" in sh(subjects) and sh(f"{subjects} -u 'shop:{password}'").strip() == "[]"
     login = {"security.protocol": "SASL_SSL", "ssl.ca.location": "ca.crt", "sasl.mechanism": "SCRAM-SHA-512",
              "sasl.username": "shop", "sasl.password": password}
     load = Load({**login, "bootstrap.servers": SERVICE})

@@ -12,6 +12,8 @@ first=$(compose ps -q highwater-1)
 expect '^highwater$' docker exec "$first" id -un
 test "$(docker port "$first" 9094)" = 127.0.0.1:19094
 expect '<title>.*Highwater' curl -fsSL http://localhost:19094/
+expect '"id":1' curl -fsS -H 'Content-Type: application/json' -d '{"schema": "\"int\""}' http://localhost:18081/subjects/a/versions
+expect '"int"' curl -fsS http://localhost:18083/schemas/ids/1/schema
 
 highwater topic create events --partitions 6 --replication-factor 3 --admin localhost:19094
 expect '^events$' docker exec "$first" /opt/kafka/bin/kafka-topics.sh --bootstrap-server highwater-2:9092 --list

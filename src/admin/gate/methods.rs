@@ -147,7 +147,7 @@ fn listed(path: &str) -> Option<Method> {
         "Schemas/Register" => change(Operator, Some(registration)),
         "Schemas/Delete" => change(Operator, fields!(DeleteSubjectRequest: subject, version, permanent)),
         "Schemas/AlterSettings" => change(Operator, fields!(AlterSchemaSettingsRequest: scope, config, mode, force)),
-        "Schemas/SkipIds" => change(Operator, None),
+        "Schemas/SkipIds" => change(Operator, NO_FIELDS),
         "Schemas/Import" => change(Operator, Some(schema_import)),
         "Groups/ResetOffsets" => change(Operator, Some(offset_reset)),
         "Groups/Delete" => change(Operator, fields!(DeleteGroupRequest: name, give_up_dead_letters)),
@@ -335,7 +335,8 @@ mod tests {
                 by_role.entry(rule.role).or_default().insert(format!("`{name}`{footnote}"));
                 assert!(!method.client_streaming(), "the gate passes on only the first message of {name}");
                 let reads = ["List", "Describe", "Find", "Verify", "Watch", "CanStop"];
-                if !reads.iter().any(|verb| method.name().starts_with(verb)) {
+                let is_read = ["Schemas/Check", "Schemas/Export"].contains(&name.as_str());
+                if !is_read && !reads.iter().any(|verb| method.name().starts_with(verb)) {
                     let grants_trust = ["Users", "Acls", "Quorum"].contains(&service.name());
                     assert!(rule.role >= if grants_trust { Admin } else { Operator }, "{name}");
                     assert!(rule.effect == Effect::Change && rule.object.is_some(), "{name} is not fully audited");
