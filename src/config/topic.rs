@@ -340,8 +340,8 @@ mod tests {
             assert_eq!(asked(name, default).as_deref(), Ok(default), "{name}");
             assert!(asked(name, refused).is_err(), "{name}={refused}");
         }
-        let ours =
-            DEFINITIONS.iter().filter(|d| d.name.starts_with("highwater.") || d.name == INTERNAL_SEGMENT_BYTES.name());
+        let has_prefix = |name: &str| name.starts_with("highwater.") || name.starts_with("confluent.");
+        let ours = DEFINITIONS.iter().filter(|d| has_prefix(d.name) || d.name == INTERNAL_SEGMENT_BYTES.name());
         assert_eq!(numbers.len() + others.len(), DEFINITIONS.len() - ours.count(), "each is listed here");
     }
 }

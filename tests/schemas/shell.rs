@@ -62,9 +62,7 @@ impl Shell {
                 if finished.ok() != script.starts_with('!') && output.contains(words) { Ok(()) } else { Err(output) }
             };
             match command.starts_with('~') {
-                true => wait_for(command, Duration::from_secs(90), || {
-                    attempt().inspect_err(|output| eprintln!("{output}")).ok()
-                }),
+                true => wait_for(command, Duration::from_secs(90), || attempt().ok()),
                 false => attempt().unwrap_or_else(|output| panic!("{command}\nexpected: {words}\ngot: {output}")),
             }
         }

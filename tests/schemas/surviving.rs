@@ -23,7 +23,7 @@ fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_mi
     lost.kill(1);
     let restored = Cluster::start("schemas-restored", 1, &sets);
     Shell::new(&restored, None).play(&[
-        ("~highwater cluster restore --dry-run", "1 schema version"),
+        ("~highwater cluster restore --dry-run", "schemas 1 version"),
         ("~highwater tier status", "highwater cluster restore"),
         ("!post early long.avsc", "Run `highwater cluster restore` first"),
         ("highwater cluster restore --yes -o json", r#""schema_versions": 1"#),
