@@ -105,7 +105,9 @@ impl Operator {
         let offset = self.mirror.group_offset(GROUP, ledger).await;
         let at_source = ledger.committed.get();
         let evidence = format!("the group is at {offset:?} in {ledger}, and was at {at_source:?} at the source");
-        if is_promotion && !ledger.may_be_last_commit(offset) {
+        // The last write of an earlier link may have taken effect at the source only after its failover.
+        let is_late_copy = async || offset > at_source && offset == self.source.group_offset(GROUP, ledger).await;
+        if is_promotion && !ledger.may_be_last_commit(offset) && !is_late_copy().await {
             self.fail("group offset lost", format_args!("the promotion succeeded, but {evidence}"));
         }
         let name = &self.mirror.cluster.name;
