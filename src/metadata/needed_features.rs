@@ -104,7 +104,7 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
         _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
             Some(Feature::HostOverrides)
         }
-        _ if schemas::is_topic_config(name) => Some(Feature::Schemas),
+        _ if schemas::is_topic_config(name) || name == schemas::BYTES_MAX.name() => Some(Feature::Schemas),
         _ => None,
     }
 }
