@@ -20,6 +20,7 @@ const FORWARD: &[Row] = &[
     ("check l --source FROM --topics a", "--credentials none", "there is no file 'none'"),
     ("check l --source FROM --topics a", "--no-acls", "does not enforce"),
     ("check l --source FROM --topics a", "--replication-factor 3", "cannot create it"),
+    ("check l --source FROM --topics a", "--schemas missing", "Correct --schemas"),
     ("create l --topics a", "--source FROM", r#""name": "a""#),
     ("create l --source FROM --topics b", "--replace", r#""name": "b""#),
     ("create l --source FROM --replace", "--topics c", r#""name": "c""#),
@@ -31,6 +32,7 @@ const FORWARD: &[Row] = &[
         "--replication-factor 3",
         "cannot create it",
     ),
+    ("create l --source FROM --replace --topics a", "--schemas missing", "Correct --schemas"),
     ("create l --source FROM --replace --topics .*", "--groups g", "No group's offsets"),
     ("status l", "--partitions", "source_end"),
     ("verify none", "--wait 6m", "the longest wait"),
@@ -51,6 +53,7 @@ const BACK: &[Row] = &[
     ("reverse back a", "--credentials none", "there is no file 'none'"),
     ("reverse back a", "--no-acls", r#""copies_acls": false"#),
     ("reverse back a", "--replication-factor 1", r#""replication_factor": 1"#),
+    ("reverse back a", "--schemas missing", "Correct --schemas"),
     ("reverse back b", "--cut-tail", r#""name": "b""#),
     ("reverse back c", "--cut-head", r#""name": "c""#),
 ];

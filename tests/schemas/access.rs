@@ -1,7 +1,8 @@
 //! TLS, logins, ACLs and the audit log on the schema listener.
 
 use super::shell::Shell;
-use crate::support::Cluster;
+use crate::security::fixture::{Authority, Issuer, Nodes, Pem};
+use crate::support::{Cluster, run};
 
 #[test]
 fn a_subject_follows_the_acls_of_its_topic_and_changes_are_audited() {
@@ -39,4 +40,32 @@ fn a_subject_follows_the_acls_of_its_topic_and_changes_are_audited() {
         ("echo secret-two | highwater user create alice --password-stdin --replace", ""),
         ("!rest GET /subjects", r#""error_code":401"#),
     ]);
+}
+
+#[test]
+fn a_token_or_a_certificate_names_the_user() {
+    let mut nodes = Nodes::new("schemas-logins", 1);
+    let address = format!("127.0.0.1:{}", nodes.spare_port());
+    nodes.tls().users(&["admin"]).oauth().acls().set("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/");
+    nodes.set("schema_listener.bind", &address).set("schema_listener.protocol", "SASL_SSL");
+    nodes.set("schema_listener.client_auth", "requested").start();
+    let url = format!("https://{address}/subjects/orders-value/versions");
+    let register = |login: &[&str]| {
+        let request = ["-s", "--noproxy", "*", "--cacert", &nodes.ca.path, "--json", r#"{"schema": "\"long\""}"#, &url];
+        run("curl", &[&request, login].concat()).stdout()
+    };
+    let with_token = |token: String| register(&["--oauth2-bearer", &token]);
+    let with_certificate = |files: Pem| register(&["--cert", &files.certificate, "--key", &files.key]);
+    let results = [
+        (with_token(nodes.issuer.token("admin")), r#""id":1"#),
+        (with_token(nodes.issuer.token("bob")), "40301"),
+        (with_token(Issuer::new("key-1").token("admin")), r#""error_code":401"#),
+        (with_certificate(nodes.ca.client("admin")), r#""id":1"#),
+        (with_certificate(nodes.ca.client("bob")), "40301"),
+        (register(&[]), r#""error_code":401"#),
+    ];
+    for (response, words) in results {
+        assert!(response.contains(words), "expected {words} in: {response}");
+    }
+    assert_eq!(with_certificate(Authority::new(&nodes.dir, "other").client("admin")), "");
 }

@@ -50,8 +50,7 @@ impl Shell {
     }
 
     /// Each command must print the words, with single blanks. A leading `!` marks a command that must fail, and a
-    /// leading
-    /// `~` one that is repeated until it gives this result.
+    /// leading `~` one that is repeated until it gives this result.
     pub fn play(&self, steps: &[(&str, &str)]) {
         for (command, words) in steps {
             let attempt = || {
