@@ -4,7 +4,8 @@ use highwater_admin_context::progress::refused;
 use highwater_controller::bucket::restore::RestoreRefusal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_metadata::schemas::state::ID_DISTANCE;
+use highwater_metadata::schemas::state::id_after_loss;
+use highwater_platform::clock;
 use highwater_platform::store::StoreErrorKind;
 use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::error::CheckpointError;
@@ -28,6 +29,7 @@ pub(crate) struct Source {
     pub contact: Option<OwnerContact>,
     /// The `next_schema_id` of the newest readable checkpoint.
     newest_schema_id: Option<i32>,
+    read_at_ms: i64,
 }
 
 impl Source {
@@ -42,7 +44,17 @@ impl Source {
             let contact = checkpoint.supplement.as_ref().map(|supplement| supplement.owner.clone());
             let (newest, newest_schema_id) = (checkpoint.header, checkpoint.next_schema_id());
             let checkpoint = Arc::new(checkpoint);
-            return Ok(Source { number, checkpoint, listing, is_chosen: false, newest, contact, newest_schema_id });
+            let (is_chosen, read_at_ms) = (false, clock::wall_ms());
+            return Ok(Source {
+                number,
+                checkpoint,
+                listing,
+                is_chosen,
+                newest,
+                contact,
+                newest_schema_id,
+                read_at_ms,
+            });
         }
         Err(refused(format!("{} has no readable checkpoint; check highwater.tier.url", bucket.store().url())))
     }
@@ -88,7 +100,7 @@ impl Source {
     /// Returns the first id for new schemas after a restore. The old cluster may have given out ids after its last
     /// checkpoint, and clients keep them.
     pub(crate) fn first_schema_id(&self) -> Option<i32> {
-        Some(self.checkpoint.next_schema_id().max(self.newest_schema_id)?.saturating_add(ID_DISTANCE))
+        Some(id_after_loss(self.checkpoint.next_schema_id().max(self.newest_schema_id)?, self.read_at_ms))
     }
 
     pub(crate) fn highest_number(&self) -> u64 {

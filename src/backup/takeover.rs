@@ -17,7 +17,8 @@ use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::schemas::edits::in_changes;
-use highwater_metadata::schemas::state::ID_DISTANCE;
+use highwater_metadata::schemas::state::id_after_loss;
+use highwater_platform::clock;
 use highwater_platform::store::Store;
 use highwater_proto::admin::{TakeBucketRequest, TakeBucketResponse, TierRange};
 use highwater_proto::metadata::schema_edit::Kind;
@@ -89,7 +90,7 @@ pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Res
     probe::note_checked_location(bucket).await.map_err(refused)?;
     // Clients may have cached the ids that the other writer gave out.
     if let Some(id) = their_schema_id {
-        let changes = in_changes(vec![Kind::NextIdMin(id.saturating_add(ID_DISTANCE)).into()]);
+        let changes = in_changes(vec![Kind::NextIdMin(id_after_loss(id, clock::wall_ms())).into()]);
         cluster.parts.registry.commit_all(changes).await.map_err(errors::of_registry)?;
     }
     submit(&cluster, BucketChange::TakeOver { store_id, newest_checkpoint }).await?;

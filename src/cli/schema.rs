@@ -47,7 +47,7 @@ enum Command {
     Import(import::Import),
     /// Copy this cluster's schemas into another registry, with the same ids
     Export(export::Export),
-    /// Let new ids begin 100,000 higher, after the cluster has returned to a copy of its directories
+    /// Let new ids begin far higher, after the cluster has returned to a copy of its directories
     SkipIds,
 }
 

@@ -7,7 +7,8 @@ use super::names::{self, ALL_CONTEXTS, context_of, is_context, qualified};
 use super::view::{Shown, View};
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::levels::Feature;
-use highwater_metadata::schemas::state::ID_DISTANCE;
+use highwater_metadata::schemas::state::id_after_loss;
+use highwater_platform::clock;
 use highwater_proto::metadata::schema_edit::Kind;
 use highwater_proto::metadata::{SchemaEdit, SchemasChange, SetSchemaSettings};
 use serde::{Deserialize, Serialize};
@@ -209,7 +210,7 @@ pub fn plan_mode(view: &View, scope: &str, mode: Option<Mode>, is_forced: bool) 
 
 /// Lets new ids begin far above all present ones, and returns the first.
 pub fn plan_skip(view: &View) -> Outcome<(SchemasChange, i32)> {
-    let next = view.schemas.id_above_all().saturating_add(ID_DISTANCE);
+    let next = id_after_loss(view.schemas.id_above_all(), clock::wall_ms());
     Ok((change(view, Kind::NextIdMin(next).into()), next))
 }
 

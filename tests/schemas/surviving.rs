@@ -3,6 +3,11 @@
 use super::shell::Shell;
 use crate::support::Cluster;
 
+/// Returns a command that registers a schema, and fails unless its id has jumped.
+fn registers_far_above(file: &str) -> String {
+    format!(r#"id=$(post new {file} | grep -oP '"id":\K[0-9]+'); test "$id" -gt 100000"#)
+}
+
 #[test]
 fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_missed() {
     let bucket = tempfile::tempdir().unwrap();
@@ -16,8 +21,8 @@ fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_mi
         ("post orders-value order.avsc; post gone long.avsc; rest DELETE /subjects/gone; rest DELETE '/subjects/gone?permanent=true'", "[1]"),
         (r#"highwater schema config set compatibility=FULL; echo '{"id": 1, "customer": {"age": 2}}' | highwater produce orders -s orders-value"#, "1 record"),
         (&remove_objects, ""),
-("!highwater tier verify", "its schemas are missing"),
-("highwater tier sync", "wrote checkpoint"),
+        ("!highwater tier verify", "its schemas are missing"),
+        ("highwater tier sync", "wrote checkpoint"),
         ("post missed string.avsc", r#""id":3"#),
     ]);
     lost.kill(1);
@@ -30,7 +35,7 @@ fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_mi
         ("highwater consume orders -b -e --decode", r#"{"id":1,"customer":{"age":2}}"#),
         ("rest GET /config", "FULL"),
         ("!echo text | highwater produce orders", "it names no schema"),
-        ("post new noted.avsc", r#""id":10000"#),
+        (&registers_far_above("noted.avsc"), ""),
         ("highwater tier sync", "wrote checkpoint"),
         ("rest DELETE /subjects/orders-value; rest DELETE '/subjects/orders-value?permanent=true'", ""),
         ("highwater cluster restore --topic orders --as copy --dry-run", "lacks the topic's schemas with the ids 1"),
@@ -53,6 +58,23 @@ fn a_recovered_cluster_has_its_schemas_and_skips_the_ids_that_the_survivor_misse
         ),
         ("highwater cluster recover --lost 2,3 --execute $(cat token)", "The cluster was recovered"),
         ("~rest GET /schemas/ids/1", "Order"),
-        ("~post new string.avsc", r#""id":100002"#),
+        (&format!("~{}", registers_far_above("string.avsc")), ""),
     ]);
+}
+
+#[test]
+fn two_returns_to_one_copy_of_the_directories_give_out_different_ids() {
+    let cluster = Cluster::start("schemas-copy", 1, &[]);
+    let (shell, data) = (Shell::new(&cluster, None), cluster.node_dir(1).join("data"));
+    shell.play(&[("post a order.avsc", r#""id":1"#)]);
+    for name in ["long", "string"] {
+        cluster.stop(1);
+        shell.play(&[(&format!("D={}; [ -d copy ] || cp -a $D copy; rm -r $D; cp -a copy $D", data.display()), "")]);
+        cluster.start_node(1);
+        shell.play(&[
+            ("~highwater schema skip-ids", "new schemas get ids from"),
+            (&(registers_far_above(&format!("{name}.avsc")) + "; echo $id >> ids"), ""),
+        ]);
+    }
+    shell.play(&[("sort -u ids | wc -l", "2")]);
 }

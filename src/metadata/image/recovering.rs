@@ -8,7 +8,7 @@ use super::topics::{Partition, Topic};
 use crate::command::Command;
 use crate::group_change::GroupHeader;
 use crate::levels::{LEVEL_FEATURE, Level};
-use crate::schemas::state::ID_DISTANCE;
+use crate::schemas::state::id_after_loss;
 use highwater_ids::*;
 use highwater_proto::metadata::Recovery;
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ impl Image {
         self.next_producer_id = recovery.producer_id_base;
         self.mirrors.producer_id_base = recovery.producer_id_base;
         let schemas = Arc::make_mut(&mut self.schemas);
-        schemas.next_id_min = schemas.id_above_all().saturating_add(ID_DISTANCE);
+        schemas.next_id_min = id_after_loss(schemas.id_above_all(), recovery.at_ms);
 
         let recoveries = Arc::make_mut(&mut self.recoveries);
         let earlier_stand_in = recoveries.stand_in;

@@ -10,6 +10,13 @@ use uuid::Uuid;
 /// Clients may have cached ids that a checkpoint or a survivor has missed, so new ids begin this far above the known
 /// ones.
 pub const ID_DISTANCE: i32 = 100_000;
+const ID_SPREAD: i64 = 1_000_000;
+
+/// Returns the first id after a return to an older state, in which `next` was free. The time picks the distance, because
+/// the same state may have been left by a jump before, as when one backup is restored twice.
+pub fn id_after_loss(next: i32, now_ms: i64) -> i32 {
+    next.saturating_add(ID_DISTANCE).saturating_add(now_ms.rem_euclid(ID_SPREAD) as i32)
+}
 
 /// The bytes that count for an id, and for a version besides its subject's name.
 pub(super) const ID_BYTES: u64 = 24;
