@@ -106,7 +106,7 @@ impl Content {
         let resolved = parsed.filter(|_| !self.references.is_empty()).and_then(Schema::resolved);
         let loose = parsed
             .filter(|_| is_copy)
-            .and_then(|parsed| parsed.normalized().ok())
+            .and_then(|parsed| parsed.comparable().ok())
             .map(|text| loose_guid(&text, &self.references));
         let aliases = [
             Some(plain_guid(&self.text, &self.references)),
@@ -158,10 +158,10 @@ pub(crate) fn plain_guid(text: &str, references: &[Reference]) -> Uuid {
     guid_of(text, references, &[])
 }
 
-/// Returns the alias under which a copied schema is found by its normalized text. Other registries reorder the texts
+/// Returns the alias under which a copied schema is found by its comparable text. Other registries rewrite the texts
 /// that they store, and find them by the texts that their clients send.
-pub(crate) fn loose_guid(normalized: &str, references: &[Reference]) -> Uuid {
-    guid_of(normalized, references, b"normalized")
+pub(crate) fn loose_guid(comparable: &str, references: &[Reference]) -> Uuid {
+    guid_of(comparable, references, b"normalized")
 }
 
 fn guid_of(text: &str, references: &[Reference], contract: &[u8]) -> Uuid {

@@ -104,22 +104,27 @@ impl Copied {
         ordered
     }
 
-    /// Counts the ids that a registry has never given to their schemas.
-    pub fn ids_unknown_to(&self, view: &View) -> usize {
-        let is_unknown = |((subject, _), entry): &(&(String, i32), &Entry)| {
-            entry.id.and_then(|id| view.schemas.guid_of(context_of(subject), id)) != Some(entry.copied_guid())
+    /// Counts the versions that a registry lacks. One whose schema it has removed altogether does not count.
+    pub fn missing_in(&self, view: &View) -> usize {
+        let is_missing = |((subject, _), entry): &(&(String, i32), &Entry)| {
+            let guid = entry.copied_guid();
+            entry.id.and_then(|id| view.schemas.guid_of(context_of(subject), id)) != Some(guid)
+                || (view.schemas.schemas.contains_key(&guid) && view.uses_in(guid, subject).next().is_none())
         };
-        self.versions.iter().filter(is_unknown).count()
+        self.versions.iter().filter(is_missing).count()
     }
 
-    /// Returns the normalized text of a version, or its own if it cannot be parsed. Each registry prints in its own
-    /// way.
+    pub(crate) fn versions_of(&self, subject: &str) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.versions.range((subject.to_string(), 0)..=(subject.to_string(), i32::MAX)).map(|(_, entry)| entry)
+    }
+
+    /// Returns the comparable text of a version, or its own if it cannot be parsed.
     pub fn comparable_text(&self, entry: &Entry) -> String {
         let (mut imports, mut names) = (Vec::new(), BTreeSet::new());
         self.gather_imports(entry, &mut names, &mut imports);
-        let normalized =
-            Schema::parse(entry.content.format, &entry.content.text, &imports).and_then(|schema| schema.normalized());
-        normalized.unwrap_or_else(|_| String::from_iter(entry.content.text.split_whitespace()))
+        let parsed = Schema::parse(entry.content.format, &entry.content.text, &imports);
+        let comparable = parsed.and_then(|schema| schema.comparable());
+        comparable.unwrap_or_else(|_| String::from_iter(entry.content.text.split_whitespace()))
     }
 
     fn gather_imports<'a>(&'a self, entry: &'a Entry, names: &mut BTreeSet<&'a str>, imports: &mut Vec<Import>) {
@@ -178,12 +183,16 @@ pub(crate) fn plan(
     }
     for entry in copied.in_order() {
         let (subject, version) = entry.place();
-        if let Err(error) = plan.version(&subject, version, entry) {
-            plan.conflict(format!("version {version} of '{}': {error}", subject.escape_debug()));
+        match plan.keep_replaced(copied, entry).and_then(|()| plan.version(&subject, version, entry)) {
+            Ok(()) if origin.is_link() => {}
+            Ok(()) => plan.warn_if_deleted_here(entry),
+            Err(error) => plan.conflict(format!("version {version} of '{}': {error}", subject.escape_debug())),
         }
     }
     if origin.is_link() && is_stranger(view, copied, plan.report.conflict_count > 0) {
-        let problem = "the source's schemas, because it has none of those that were copied; it may be another registry";
+        let problem = "the source's schemas, because it has lost most of the copied subjects; it may be another \
+            registry. If they were removed on purpose, replace the link without --schemas, delete them here, and \
+            replace it again with --schemas";
         let report = CopyReport { conflicts: vec![problem.into()], conflict_count: 1, ..CopyReport::default() };
         return Ok((Vec::new(), view.schemas.clone(), report));
     }
@@ -194,13 +203,16 @@ pub(crate) fn plan(
     Ok((plan.edits, plan.view.schemas, plan.report))
 }
 
-/// Tells whether a link's source was wiped or replaced. One subject may also have been removed between two rounds.
+/// Tells whether a link's source was wiped or replaced. Its clients then register again, and some get their old ids by
+/// chance. One subject may also have been removed between two rounds.
 fn is_stranger(view: &View, copied: &Copied, has_conflicts: bool) -> bool {
-    let mut subjects = 0;
+    let (mut kept, mut lost) = (0, 0);
     for (name, subject) in &view.schemas.subjects {
         let mut mirrored =
             subject.versions.values().filter(|version| version.is_mirrored && !version.is_deleted).peekable();
-        subjects += usize::from(mirrored.peek().is_some());
+        if mirrored.peek().is_none() {
+            continue;
+        }
         let is_theirs = |version: &StoredVersion| {
             let theirs = copied.versions.get(&(name.to_string(), version.version));
             theirs.is_some_and(|theirs| {
@@ -208,11 +220,9 @@ fn is_stranger(view: &View, copied: &Copied, has_conflicts: bool) -> bool {
                     && Some(theirs.copied_guid()) == view.schemas.guid_of(context_of(name), version.id)
             })
         };
-        if mirrored.any(is_theirs) {
-            return false;
-        }
+        if mirrored.any(is_theirs) { kept += 1 } else { lost += 1 }
     }
-    subjects + usize::from(has_conflicts) > 1
+    lost > kept && lost + usize::from(has_conflicts) > 1
 }
 
 struct Plan {
@@ -269,6 +279,40 @@ impl Plan {
         Ok(())
     }
 
+    /// A source uses the number of a removed version again. The version that a link has under it moves behind all
+    /// others as a deleted one, so that its records stay readable.
+    fn keep_replaced(&mut self, copied: &Copied, entry: &Entry) -> Outcome<()> {
+        let ((subject, version), view) = (entry.place(), &self.view);
+        let Some((&stored, found)) = view.schemas.version(&subject, version).zip(view.at(&subject, version)) else {
+            return Ok(());
+        };
+        let owner = entry.id.and_then(|id| view.schemas.guid_of(context_of(&subject), id));
+        let is_replaced = self.origin.is_link()
+            && stored.is_mirrored
+            && entry.id != Some(found.id)
+            && owner.is_none_or(|guid| guid == entry.copied_guid());
+        if !is_replaced || view.uses_in(found.guid, &subject).filter(|other| other.id == found.id).count() > 1 {
+            return Ok(());
+        }
+        let newest_here = view.versions(&subject, Shown::All).next_back().map(|newest| newest.version);
+        let newest = newest_here.max(copied.versions_of(&subject).next_back().and_then(|newest| newest.version));
+        let version = newest.unwrap_or(version).saturating_add(1);
+        let (version, schema) =
+            (Some(StoredVersion { version, is_deleted: true, ..stored }), Some((*found.stored).clone()));
+        self.make(Kind::Put(PutVersion { subject, version, schema, picks_id: false }).into())
+    }
+
+    /// An import revives nothing, because the version may have been deleted here on purpose.
+    fn warn_if_deleted_here(&mut self, entry: &Entry) {
+        let (subject, version) = entry.place();
+        if entry.deleted != Some(true) && self.view.uses_in(entry.copied_guid(), &subject).all(|here| here.is_deleted) {
+            self.warn(format!(
+                "version {version} of '{subject}' is in use at the source, but deleted here; if clients need it, \
+                 register it again"
+            ));
+        }
+    }
+
     /// Marks the mirrored versions as deleted that the source no longer has. Their records stay readable.
     fn mark_vanished(&mut self, before: &View, copied: &Copied) -> Outcome<()> {
         for found in before.subjects(":*:", Shown::Live).flat_map(|subject| before.versions(subject, Shown::Live)) {
@@ -304,8 +348,7 @@ impl Plan {
             }
         }
         // A link also takes back the settings that the source has removed from its own subjects.
-        let is_theirs =
-            |scope: &String| copied.versions.range((scope.clone(), 0)..=(scope.clone(), i32::MAX)).next().is_some();
+        let is_theirs = |scope: &String| copied.versions_of(scope).next().is_some();
         for (scope, own) in self
             .view
             .schemas

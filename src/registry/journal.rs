@@ -59,7 +59,13 @@ pub fn replay(state: &mut Copied, offset: i64, key: &[u8], value: Option<&[u8]>)
 fn replay_version(state: &mut Copied, place: (String, i32), value: Option<&[u8]>) {
     state.unreadable.remove(&place);
     match value.map(serde_json::from_slice::<Entry>) {
-        None => drop(state.versions.remove(&place)),
+        // Karapace drops the settings of a subject with its last version, and writes no record for that.
+        None => {
+            if state.versions.remove(&place).is_some() && state.versions_of(&place.0).next().is_none() {
+                state.configs.remove(&place.0);
+                state.modes.remove(&place.0);
+            }
+        }
         Some(Ok(entry)) if entry.id.is_some() => {
             _ = state.add(Entry { subject: Some(place.0), version: Some(place.1), ..entry })
         }

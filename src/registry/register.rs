@@ -215,7 +215,7 @@ fn inherit(view: &View, subject: &str, Candidate { content, config, .. }: &mut C
 }
 
 /// Finds the newest version with this text and these references. Metadata and rules count only if the
-/// candidate has them. A copied version also matches a text that differs only in order.
+/// candidate has them. A copied version also matches a text that differs only in order and spelling.
 fn find(view: &View, subject: &str, candidate: &Candidate, shown: Shown) -> Outcome<Option<Found>> {
     let wanted = &candidate.content;
     // An MD5 alone proves nothing, because two texts can be made to share one.
@@ -226,12 +226,12 @@ fn find(view: &View, subject: &str, candidate: &Candidate, shown: Shown) -> Outc
             || view.parsed(found).is_ok_and(|parsed| is_printed(&parsed))
     };
     let exact = find_by(view, subject, wanted, shown, plain_guid(&wanted.text, &wanted.references), &has_text)?;
-    let Some(normalized) = exact.is_none().then(|| candidate.parsed.normalized().ok()).flatten() else {
+    let Some(comparable) = exact.is_none().then(|| candidate.parsed.comparable().ok()).flatten() else {
         return Ok(exact);
     };
     let is_alike =
-        |found: &Found| view.parsed(found).is_ok_and(|parsed| parsed.normalized().as_ref() == Ok(&normalized));
-    find_by(view, subject, wanted, shown, loose_guid(&normalized, &wanted.references), &is_alike)
+        |found: &Found| view.parsed(found).is_ok_and(|parsed| parsed.comparable().as_ref() == Ok(&comparable));
+    find_by(view, subject, wanted, shown, loose_guid(&comparable, &wanted.references), &is_alike)
 }
 
 fn find_by(

@@ -80,6 +80,20 @@ impl Schema {
         }
     }
 
+    /// Returns the normalized text with one spelling for each number, because other registries print `0.10` as `0.1`.
+    pub fn comparable(&self) -> Result<String, Flaw> {
+        let respelled = |digits: &str| match digits.parse::<f64>() {
+            Ok(number) if number.is_finite() && digits.parse::<i64>().is_err() && digits.parse::<u64>().is_err() => {
+                format!("{number:e}")
+            }
+            _ => digits.to_string(),
+        };
+        match &self.parsed {
+            Parsed::Json(schema) => Ok(schema.tree.rewritten(true, &respelled).to_string()),
+            Parsed::Avro(_) | Parsed::Protobuf(_) => self.normalized(),
+        }
+    }
+
     /// Returns an Avro schema with its imports written out.
     pub fn resolved(&self) -> Option<String> {
         let Parsed::Avro(schema) = &self.parsed else { return None };

@@ -60,6 +60,11 @@ fn an_import_keeps_all_ids_and_an_export_brings_new_schemas_back() {
             "'bill' keeps its own config",
         ),
         ("highwater schema import $OTHER_URL -o json", r#""copied": 0"#),
+        (
+            "rest DELETE /subjects/bill; highwater schema import $OTHER_URL",
+            "'bill' is in use at the source, but deleted here",
+        ),
+        ("rest DELETE /subjects/bill?permanent=true; highwater schema import $OTHER_URL", "copied 1 version"),
         ("highwater schema register clicks-value click.json", "with id 100005"),
         ("highwater schema export $OTHER_URL --dry-run", "would copy 1 version"),
         ("highwater schema export $OTHER_URL; other rest GET /schemas/ids/100005", "Click"),
@@ -96,7 +101,8 @@ fn a_link_follows_a_registry_until_its_topics_are_promoted() {
         ("post new broken.avsc", r#""id":100006"#),
         // Both add a third version, and an import keeps the records of the other one readable.
         ("sed s/note/here/ noted.avsc > here.avsc; sed s/note/there/ noted.avsc > there.avsc; post orders-value here.avsc", r#""version":3"#),
-        ("!other post orders-value there.avsc; highwater mirror verify old --wait 1s", "has gained 1 version since the promotion"),
+        ("!other post orders-value there.avsc; highwater mirror verify old --wait 1s", "has 1 version that this cluster lacks"),
+        ("!other post shared string.avsc; highwater mirror verify old --wait 1s", "has 2 versions that this cluster lacks"),
         ("highwater schema import $OTHER_URL", "kept as the deleted version 4"),
         ("rest GET /schemas/ids/6/schema; highwater schema import $OTHER_URL", "copied 0 versions"),
         ("!other highwater mirror reverse back --source $HIGHWATER_BOOTSTRAP --topics orders --schemas $URL", "delete it here permanently"),
@@ -122,6 +128,7 @@ fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
         schema("gone", 1, 13, r#""int""#),
         (json!({ "keytype": "SCHEMA", "subject": "a", "version": 1, "seq": 1 }), schema("a", 1, 10, r#""bytes""#).1),
         schema("hidden", 1, 14, r#""long""#),
+        (json!({ "keytype": "CONFIG", "subject": "gone" }), json!({ "compatibilityLevel": "NONE" })),
         (json!({ "magic": 0, "version": 1, "subject": "gone", "keytype": "SCHEMA" }), Value::Null),
         (json!({ "keytype": "DELETE_SUBJECT", "subject": "hidden" }), json!({ "subject": "hidden", "version": 1 })),
         (json!({ "keytype": "CONFIG", "subject": null }), json!({ "compatibilityLevel": "FULL" })),
@@ -132,7 +139,7 @@ fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
     shell.write("records", lines.join("\n"));
     ["_schemas", "orders"].iter().for_each(|topic| other.create_topic(topic, 1, 1, &[]));
     shell.play(&[
-        ("other highwater produce _schemas --json < records", "10 records"),
+        ("other highwater produce _schemas --json < records", "11 records"),
         ("highwater mirror create old --source $OTHER_KAFKA --topics orders --schemas _schemas", ""),
         ("~rest GET /subjects; rest GET /config", r#"["a","b","broken"]{"compatibilityLevel":"FULL"}"#),
         (
@@ -140,6 +147,7 @@ fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
             r#"{ "type" : "string" }{no schema"long""#,
         ),
         ("post a string.avsc; post b string.avsc", r#""id":11"#),
+        ("!rest GET /config/gone", "40408"),
         ("~highwater mirror status old", "mirroring"),
     ]);
     other.kill(1);
@@ -152,11 +160,38 @@ fn a_copy_begins_its_ids_above_those_that_a_promoted_source_will_give_out() {
     shell.play(&[
         ("other post a long.avsc; highwater schema import $OTHER_URL; other highwater schema import $URL", ""),
         ("post b string.avsc; other post c order.avsc", r#""id":200002"#),
-        ("highwater schema skip-ids; post d noted.avsc", r#""id":200003"#),
     ]);
 }
 
-/// Serves two versions with sorted keys, of which the first is deleted. As in Karapace, `deleted=true` hides that one,
+#[test]
+fn a_link_keeps_a_schema_whose_version_number_the_source_uses_again() {
+    let (_here, _other, shell) = pair("schemas-reused");
+    let remove = "remove() { other rest DELETE /subjects/$1; other rest DELETE /subjects/$1?permanent=true; }";
+    shell.write("env", remove);
+    shell.play(&[
+        ("other post a long.avsc; other highwater topic create orders --partitions 1", ""),
+        ("highwater mirror create old --source $OTHER_KAFKA --topics orders --schemas $OTHER_URL", ""),
+        ("remove a; other post a string.avsc", r#""id":2"#),
+        ("~rest GET /subjects/a/versions/1/schema", "string"),
+        ("rest GET /schemas/ids/1/schema; rest GET /subjects/a/versions", r#""long"[1]"#),
+        (r#"other rest PUT /config/a '{"compatibility": "NONE"}'; other post a order.avsc"#, r#""version":2"#),
+        ("~rest GET /subjects/a/versions/2/schema", "Order"),
+        ("rest GET /schemas/ids/1/schema; rest GET /subjects/a/versions", r#""long"[1,2]"#),
+        ("other post b long.avsc; other post c long.avsc", ""),
+        ("~highwater mirror verify old", "4 schema versions"),
+        // One old subject does not prove that the source is the same.
+        ("highwater mirror pause old; remove b; remove c; highwater mirror resume old", ""),
+        ("~highwater mirror status old", "problem: schemas: cannot copy the source's schemas"),
+        ("highwater mirror status old", "has problems; its topics:"),
+        ("rest GET /subjects", r#"["a","b","c"]"#),
+        ("highwater mirror create old --source $OTHER_KAFKA --topics orders --replace", ""),
+        ("rest DELETE /subjects/b; rest DELETE /subjects/c", ""),
+        ("highwater mirror create old --source $OTHER_KAFKA --topics orders --replace --schemas $OTHER_URL", ""),
+        ("~highwater mirror verify old", "2 schema versions"),
+    ]);
+}
+
+/// Serves two versions with sorted keys and short numbers, of which the first is deleted. As in Karapace, `deleted=true` hides that one,
 /// and each subject seems to have a mode. Once `is_wiped` is set, it has other schemas.
 fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {
     let version = |number: i32, text: &str| json!({ "subject": "a", "version": number, "id": number, "schemaType": "JSON", "schema": text });
@@ -165,7 +200,7 @@ fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {
             Vec::from_iter(BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()));
         let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
         let live =
-            version(2, if is_wiped.load(Ordering::Relaxed) { "false" } else { r#"{"title":"A","type":"object"}"# });
+            version(2, if is_wiped.load(Ordering::Relaxed) { "false" } else { r#"{"minimum":0.1,"type":"number"}"# });
         let body = match path.split("&offset").next().unwrap_or_default() {
             "/subjects?deleted=true" => json!(["a"]),
             "/schemas?deleted=true" => json!([live]),
@@ -186,7 +221,7 @@ fn a_link_copies_a_registry_with_the_habits_of_karapace_and_stops_at_a_wiped_one
     let flag = is_wiped.clone();
     std::thread::spawn(|| serve_odd_registry(listener, flag));
     other.create_topic("orders", 1, 1, &[]);
-    shell.write("unsorted.json", r#"{"type":"object","title":"A"}"#);
+    shell.write("unsorted.json", r#"{"type":"number","minimum":0.10}"#);
     shell.play(&[
         (
             &format!(
@@ -195,7 +230,7 @@ fn a_link_copies_a_registry_with_the_habits_of_karapace_and_stops_at_a_wiped_one
             "",
         ),
         ("rest GET /schemas/ids/1/schema; rest GET /subjects/a/versions", "true[2]"),
-        ("highwater schema register a unsorted.json", "already, as version 2"),
+        ("highwater schema register a unsorted.json --format json", "already, as version 2"),
         ("!rest GET /mode/a", "40409"),
     ]);
     is_wiped.store(true, Ordering::Relaxed);

@@ -80,7 +80,7 @@ pub(crate) async fn left_behind(links: &Links, link: &Link) -> Option<Result<Opt
         Ok(count) => Ok((count > 0).then(|| {
             let versions = counted(count as u64, "version");
             format!(
-                "the source's registry has gained {versions} since the promotion; `highwater schema import` copies them"
+                "the source's registry has {versions} that this cluster lacks; `highwater schema import` copies them"
             )
         })),
         Err(error) => Err(format!("the source's registry was not compared: {error}")),

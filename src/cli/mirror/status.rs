@@ -62,7 +62,8 @@ fn link_summary(link: &MirrorLink) -> String {
     let halted = open.iter().filter(|topic| !is_copied(topic) || !topic.reason.is_empty()).count();
     let lag = summary(link.lag.unwrap_or_default());
     match halted {
-        0 => lag,
+        0 if link.problems.is_empty() => lag,
+        0 => format!("has problems; its topics: {lag}"),
         _ if halted == open.len() => "needs attention".into(),
         _ => format!("{halted} of {} topics need attention; all together: {lag}", open.len()),
     }

@@ -214,11 +214,10 @@ impl Copier {
             }
             if let Some(link) = self.running_link(name).filter(|_| self.is_first_broker()) {
                 let round = if began >= full_at { Round::Full } else { Round::Quick };
-                problems.extend(
-                    self.schemas_round(&link, round)
-                        .await
-                        .map_or_else(|error| vec![error.to_string()], |report| report.conflicts),
-                );
+                problems.extend(self.schemas_round(&link, round).await.map_or_else(
+                    |error| vec![error.to_string()],
+                    |report| report.conflicts.iter().map(|conflict| format!("cannot copy {conflict}")).collect(),
+                ));
                 if round == Round::Full {
                     full_at = began + (clock::now() - began) * FULL_SCHEMAS_PAUSE_FACTOR;
                 }

@@ -80,7 +80,7 @@ impl SchemaReader {
         Ok(report)
     }
 
-    /// Counts the versions that the source has gained since the promotion. Returns `None` if the link never copied any.
+    /// Counts the source's versions that are missing after the promotion. Returns `None` if the link never copied any.
     pub async fn left_behind(
         context: &SyncContext,
         source: &Source,
@@ -89,7 +89,7 @@ impl SchemaReader {
         let schemas = settings.options.get(FORMER_SCHEMAS).filter(|_| settings.schemas().is_none())?;
         let copied = SchemaReader::default().read(source, schemas, Round::Quick).await;
         context.registry.refresh().await;
-        Some(copied.map(|copied| copied.ids_unknown_to(&context.registry.view())))
+        Some(copied.map(|copied| copied.missing_in(&context.registry.view())))
     }
 
     async fn read(&mut self, source: &Source, schemas: &str, round: Round) -> Result<Arc<Copied>, SyncError> {
