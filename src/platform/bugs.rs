@@ -31,11 +31,15 @@ pub enum Bug {
     DropBeforeUpload,
     /// A share partition confirms acknowledgements at once, and stores its state only now and then.
     ConfirmBeforeStore,
+    /// The id of a permanently deleted schema is free again.
+    ReuseSchemaIds,
+    /// A node says that a schema does not exist, without proving that its metadata is current.
+    StaleSchemas,
 }
 
 /// The bugs with their names.
 #[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
-pub const NAMES: [(&str, Bug); 12] = [
+pub const NAMES: [(&str, Bug); 14] = [
     ("ack-before-isr", Bug::AckBeforeIsr),
     ("no-truncation", Bug::NoTruncation),
     ("no-fsync", Bug::NoFsync),
@@ -48,6 +52,8 @@ pub const NAMES: [(&str, Bug); 12] = [
     ("link-skips-batch", Bug::LinkSkipsBatch),
     ("drop-before-upload", Bug::DropBeforeUpload),
     ("confirm-before-store", Bug::ConfirmBeforeStore),
+    ("reuse-schema-ids", Bug::ReuseSchemaIds),
+    ("stale-schemas", Bug::StaleSchemas),
 ];
 
 /// Whether a real node of this build can have deliberate bugs.

@@ -15,6 +15,7 @@ use highwater_metadata::quorum::Quorum;
 use highwater_metadata::schemas::edits::{CHANGE_BYTES_MAX, in_changes};
 use highwater_metadata::schemas::state::Schemas;
 use highwater_platform::backoff::Backoff;
+use highwater_platform::bugs::{self, Bug};
 use highwater_platform::{clock, process, threads};
 use highwater_proto::metadata::SchemasChange;
 use highwater_telemetry::limits;
@@ -70,7 +71,7 @@ impl Registry {
 
     /// Returns a view with all that was acknowledged before the call.
     pub async fn proven_view(&self) -> Outcome<View> {
-        match self.0.proof.catch_up().await {
+        match bugs::is(Bug::StaleSchemas) || self.0.proof.catch_up().await {
             true => Ok(self.view()),
             false => Err(ErrorKind::Unavailable.because(
                 "This node cannot reach a majority of the controllers, so it may lack schemas. Try again, or try \

@@ -3,6 +3,7 @@
 use super::names::context_of;
 use super::state::{ID_BYTES, Schemas, as_guid, settings_bytes};
 use crate::raft::types::COMMAND_BYTES_MAX;
+use highwater_platform::bugs::{self, Bug};
 use highwater_proto::metadata::schema_edit::Kind;
 use highwater_proto::metadata::*;
 use std::sync::Arc;
@@ -158,6 +159,9 @@ impl Schemas {
     fn remove(&mut self, name: &Arc<str>, version: &StoredVersion) {
         let guid = self.guid_of(context_of(name), version.id).unwrap_or_default();
         self.unindex_version(name, version, guid);
+        if bugs::is(Bug::ReuseSchemaIds) && !self.schemas.contains_key(&guid) {
+            self.ids.entry(context_of(name).to_string()).or_default().remove(&version.id);
+        }
         let Some(subject) = self.subjects.get_mut(name) else { return };
         subject.revision = self.revision;
         subject.versions.remove(&version.version);

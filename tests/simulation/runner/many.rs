@@ -104,6 +104,7 @@ fn workload_of(bug: Bug) -> &'static str {
         Bug::LinkSkipsBatch => "link",
         Bug::DropBeforeUpload => "tier",
         Bug::ConfirmBeforeStore => "queue",
+        Bug::ReuseSchemaIds | Bug::StaleSchemas => "schemas",
         _ => "plain",
     }
 }

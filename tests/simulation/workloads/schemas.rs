@@ -65,14 +65,14 @@ impl User {
             self.client.pause(20, 400).await;
             let (choice, passing) = {
                 let mut chance = self.client.chance();
-                (chance.between(0, 9), *chance.choose(&PASSING))
+                (chance.between(0, 10), *chance.choose(&PASSING))
             };
             match choice {
                 0..=4 => self.register_lasting(number).await,
                 // Few texts, so that subjects share them, and deleted ones come back.
                 5..=7 => drop(self.register(passing, schema(&format!("shared {}", number % 5), None)).await),
                 8 => drop(self.call_any("DELETE", &format!("/subjects/{passing}"), None).await),
-                _ => drop(self.call_any("DELETE", &format!("/subjects/{passing}?permanent=true"), None).await),
+                _ => self.register_and_remove(passing, number).await,
             }
         }
     }
@@ -87,6 +87,15 @@ impl User {
         report::count("schemas registered", 1);
         let older = *self.client.chance().choose(&self.seen.borrow().lasting);
         futures::join!(self.look_up(id), self.look_up(older), self.produce(id));
+    }
+
+    /// The removed schema is often the newest, so a registry that forgets its id gives that out next.
+    async fn register_and_remove(&self, subject: &str, number: u64) {
+        self.register(subject, schema(&format!("{} {number}", self.client.name), None)).await;
+        self.call_any("DELETE", &format!("/subjects/{subject}"), None).await;
+        if let Some((200, _)) = self.call_any("DELETE", &format!("/subjects/{subject}?permanent=true"), None).await {
+            report::count("subjects removed", 1);
+        }
     }
 
     async fn register(&self, subject: &str, text: String) -> Option<i64> {
