@@ -191,8 +191,8 @@ fn a_link_keeps_a_schema_whose_version_number_the_source_uses_again() {
     ]);
 }
 
-/// Serves two versions with sorted keys and short numbers, of which the first is deleted. As in Karapace, `deleted=true` hides that one,
-/// and each subject seems to have a mode. Once `is_wiped` is set, it has other schemas.
+/// Serves two versions with sorted keys and short numbers, of which the first is deleted. As in Karapace,
+/// `deleted=true` hides that one, and each subject seems to have a mode. Once `is_wiped` is set, it has other schemas.
 fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {
     let version = |number: i32, text: &str| json!({ "subject": "a", "version": number, "id": number, "schemaType": "JSON", "schema": text });
     for mut stream in listener.incoming().map_while(Result::ok) {

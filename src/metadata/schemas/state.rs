@@ -12,8 +12,8 @@ use uuid::Uuid;
 pub const ID_DISTANCE: i32 = 100_000;
 const ID_SPREAD: i64 = 1_000_000;
 
-/// Returns the first id after a return to an older state, in which `next` was free. The time picks the distance, because
-/// the same state may have been left by a jump before, as when one backup is restored twice.
+/// Returns the first id after a return to an older state, in which `next` was free. The time picks the distance,
+/// because the same state may have been left by a jump before, as when one backup is restored twice.
 pub fn id_after_loss(next: i32, now_ms: i64) -> i32 {
     next.saturating_add(ID_DISTANCE).saturating_add(now_ms.rem_euclid(ID_SPREAD) as i32)
 }
