@@ -1,11 +1,15 @@
-//! Spreads the members of a share group over the partitions of their topics.
+//! Gives the members of a share group the partitions of their topics.
 //!
-//! Each topic is assigned by itself. All its partitions get the same number of members, so that they are drained at
-//! the same pace, and each subscriber gets at least one. Members keep their partitions where that balance allows it.
+//! Every member gets all partitions, so that an idle one can take any record that waits. Only a group that is too large
+//! for that is spread out: each partition then gets as many members as fit.
 
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::TopicPartitions;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+
+/// The most pairs of member and partition, unless each partition and each member has only one. All of them are in the
+/// metadata.
+const PAIRS_MAX: usize = 100_000;
 
 /// A topic with the members that subscribe to it.
 #[derive(Clone, Debug, Default)]
@@ -20,62 +24,44 @@ pub(crate) fn assign(
     topics: &BTreeMap<TopicId, SubscribedTopic>,
     present: &[&TopicPartitions],
 ) -> Vec<TopicPartitions> {
+    assign_within(PAIRS_MAX, topics, present)
+}
+
+fn assign_within(
+    pairs_max: usize,
+    topics: &BTreeMap<TopicId, SubscribedTopic>,
+    present: &[&TopicPartitions],
+) -> Vec<TopicPartitions> {
+    let pairs: usize = topics.values().map(|topic| topic.partitions * topic.subscribers.len()).sum();
     let mut next = vec![TopicPartitions::new(); present.len()];
-    let mut loads = vec![0usize; present.len()];
     for (id, topic) in topics.iter().filter(|(_, topic)| topic.partitions > 0 && !topic.subscribers.is_empty()) {
-        // The partitions that do not divide evenly go to the members with the fewest of the topics before.
-        let mut subscribers = topic.subscribers.clone();
-        subscribers.sort_by_key(|member| loads[*member]);
-        let had: Vec<&[i32]> =
-            subscribers.iter().map(|member| present[*member].get(id).map_or(&[][..], Vec::as_slice)).collect();
-        for (member, mut partitions) in subscribers.into_iter().zip(assign_topic(topic.partitions, &had)) {
-            partitions.sort_unstable();
-            loads[member] += partitions.len();
-            next[member].insert(*id, partitions);
+        let fitting = topic.partitions.saturating_mul(pairs_max) / pairs;
+        let each = fitting.max(topic.partitions.div_ceil(topic.subscribers.len())).min(topic.partitions);
+        let had = topic.subscribers.iter().map(|member| present[*member].get(id).map_or(&[][..], Vec::as_slice));
+        for (member, partitions) in topic.subscribers.iter().zip(spread(topic.partitions, each, had.collect())) {
+            next[*member].insert(*id, partitions);
         }
     }
     next
 }
 
-/// Assigns one topic. `had` holds the present partitions of each subscriber.
-fn assign_topic(partitions: usize, had: &[&[i32]]) -> Vec<Vec<i32>> {
-    let members_each = had.len().div_ceil(partitions);
-    let places = partitions * members_each;
-    // Every member gets `quota` partitions, and `extras` members get one more.
-    let (quota, mut extras) = (places / had.len(), places % had.len());
-    let mut vacancies = vec![members_each; partitions];
-    let mut take = |partition: &i32| match usize::try_from(*partition).ok().and_then(|at| vacancies.get_mut(at)) {
-        Some(vacant) if *vacant > 0 => {
-            *vacant -= 1;
-            true
-        }
-        _ => false,
+/// Gives each member `each` consecutive partitions of a ring. The numbers of members of any two partitions differ by
+/// one at most. `had` holds the present partitions of each member, which keeps them if the ring still has that share.
+fn spread(partitions: usize, each: usize, had: Vec<&[i32]>) -> Vec<Vec<i32>> {
+    let share = |place: usize| {
+        let mut own: Vec<i32> = (place * each..(place + 1) * each).map(|at| (at % partitions) as i32).collect();
+        own.sort_unstable();
+        own
     };
-    let mut unvisited: Vec<_> = had.iter().map(|own| own.iter().copied()).collect();
-    let mut next: Vec<Vec<i32>> =
-        unvisited.iter_mut().map(|own| own.by_ref().filter(&mut take).take(quota).collect()).collect();
-    for (own, kept) in unvisited.iter_mut().zip(&mut next) {
-        if extras > 0
-            && let Some(partition) = own.find(&mut take)
-        {
-            kept.push(partition);
-            extras -= 1;
-        }
-    }
-    // No member gets a partition twice here: either each partition has one place, or the quota is one.
-    let mut vacant = (0..).zip(vacancies).flat_map(|(partition, count)| std::iter::repeat_n(partition, count));
-    for own in &mut next {
-        let missing = quota.saturating_sub(own.len());
-        own.extend(vacant.by_ref().take(missing));
-    }
-    let mut candidates: VecDeque<&mut Vec<i32>> = next.iter_mut().filter(|own| own.len() == quota).collect();
-    for partition in vacant {
-        let place = candidates.iter().position(|own| !own.contains(&partition));
-        if let Some(own) = place.and_then(|place| candidates.remove(place)) {
-            own.push(partition);
-        }
-    }
-    next
+    let mut vacant = BTreeMap::<Vec<i32>, usize>::new();
+    (0..had.len()).for_each(|place| *vacant.entry(share(place)).or_default() += 1);
+    let mut keep = |own: &[i32]| {
+        *vacant.get_mut(own).filter(|count| **count > 0)? -= 1;
+        Some(own.to_vec())
+    };
+    let kept: Vec<Option<Vec<i32>>> = had.into_iter().map(&mut keep).collect();
+    let mut vacant = vacant.into_iter().flat_map(|(share, count)| std::iter::repeat_n(share, count));
+    kept.into_iter().map(|own| own.or_else(|| vacant.next()).unwrap_or_default()).collect()
 }
 
 #[cfg(test)]
@@ -88,19 +74,12 @@ mod tests {
         TopicId(Uuid::from_u128(number as u128))
     }
 
-    fn assigned(topics: &BTreeMap<TopicId, SubscribedTopic>, present: &[TopicPartitions]) -> Vec<TopicPartitions> {
-        assign(topics, &present.iter().collect::<Vec<_>>())
-    }
-
-    fn read_by_all(topics: usize, partitions: usize, members: usize) -> BTreeMap<TopicId, SubscribedTopic> {
-        (0..topics).map(|n| (id(n), SubscribedTopic { partitions, subscribers: (0..members).collect() })).collect()
-    }
-
     proptest! {
         /// Each step gives each topic a number of partitions, and its subscribers as bits.
         #[test]
-        fn every_partition_has_members_and_every_member_partitions(
+        fn members_get_all_partitions_or_as_many_as_fit(
             steps in prop::collection::vec(prop::collection::vec((1..14usize, any::<u32>()), 0..4), 1..8),
+            pairs_max in 1..600usize,
         ) {
             let mut present = vec![TopicPartitions::new(); 32];
             for step in steps {
@@ -108,36 +87,26 @@ mod tests {
                     SubscribedTopic { partitions, subscribers: (0..32).filter(|bit| (bits >> bit) & 1 == 1).collect() }
                 };
                 let topics: BTreeMap<_, _> = (0..).map(id).zip(step.into_iter().map(topic)).collect();
-                present = assigned(&topics, &present);
+                let assigned = |present: &[TopicPartitions]| assign_within(pairs_max, &topics, &Vec::from_iter(present));
+                present = assigned(&present);
+                let all_fit = topics.values().map(|it| it.partitions * it.subscribers.len()).sum::<usize>() <= pairs_max;
+                let fewest_pairs: usize = topics.values().map(|it| it.partitions + it.subscribers.len()).sum();
+                prop_assert!(present.iter().flat_map(|own| own.values()).flatten().count() <= pairs_max + fewest_pairs);
                 prop_assert!(present.iter().flat_map(|own| own.keys()).all(|id| topics.contains_key(id)));
                 for (id, topic) in topics.iter().filter(|(_, topic)| !topic.subscribers.is_empty()) {
                     let readers: Vec<usize> = (0..32).filter(|member| present[*member].contains_key(id)).collect();
                     prop_assert_eq!(&readers, &topic.subscribers);
-                    let lists: Vec<&Vec<i32>> = readers.iter().map(|member| &present[*member][id]).collect();
-                    let fewest = lists.iter().map(|list| list.len()).min().unwrap();
-                    prop_assert!(fewest >= 1 && lists.iter().all(|list| list.len() <= fewest + 1));
-                    prop_assert!(lists.iter().all(|list| list.is_sorted_by(|a, b| a < b)));
                     let mut members = vec![0; topic.partitions];
-                    lists.iter().copied().flatten().for_each(|partition| members[*partition as usize] += 1);
-                    prop_assert_eq!(members, vec![readers.len().div_ceil(topic.partitions); topic.partitions]);
+                    for list in readers.iter().map(|member| &present[*member][id]) {
+                        prop_assert!(!list.is_empty() && list.is_sorted_by(|a, b| a < b));
+                        prop_assert!(!all_fit || list.len() == topic.partitions);
+                        list.iter().for_each(|partition| members[*partition as usize] += 1);
+                    }
+                    let fewest = *members.iter().min().unwrap();
+                    prop_assert!(fewest >= 1 && members.iter().all(|count| *count <= fewest + 1), "{members:?}");
                 }
-                prop_assert_eq!(&assigned(&topics, &present), &present, "nothing moves without a cause");
+                prop_assert_eq!(&assigned(&present), &present, "nothing moves without a cause");
             }
         }
-    }
-
-    #[test]
-    fn a_new_member_takes_only_its_share_from_the_others() {
-        let mut before = assigned(&read_by_all(1, 12, 3), &vec![TopicPartitions::new(); 3]);
-        before.push(TopicPartitions::new());
-        let after = assigned(&read_by_all(1, 12, 4), &before);
-        assert!(after.iter().all(|own| own[&id(0)].len() == 3));
-        assert!((0..3).all(|member| after[member][&id(0)].iter().all(|kept| before[member][&id(0)].contains(kept))));
-    }
-
-    #[test]
-    fn the_remainders_of_many_topics_are_spread() {
-        let all = assigned(&read_by_all(6, 4, 3), &vec![TopicPartitions::new(); 3]);
-        assert!(all.iter().all(|own| own.values().map(Vec::len).sum::<usize>() == 8), "{all:?}");
     }
 }
