@@ -19,7 +19,7 @@ pub fn run(input: &[u8]) {
     batches::run(&[&header.encode(), body].concat());
 
     let _ = (group::offsets::decode_key(body), group::offsets::decode_value(body));
-    let _ = (group::share::records::decode_key(body), group::share::records::decode_value(body));
+    let _ = (group::share::records::decode_key(body), group::share::records::decode_value(body, None));
     let _ = (transaction::decode_key(body), transaction::decode_value(body));
     let body = Bytes::copy_from_slice(body);
     let _ = (embedded::subscription(&body), embedded::read_assignment(&body));

@@ -2,6 +2,7 @@
 //! call is forwarded.
 
 use self::queues::SHARE;
+use crate::schedules;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::{CallTerms, join_each};
 use highwater_admin_context::parts::AdminParts;
@@ -115,13 +116,19 @@ impl Groups for GroupsService {
                 if told.r#type == SHARE {
                     queues::add_to_description(&self.parts, &mut told, groups, &image).await;
                 }
+                let is_read = |topic: &str| told.partitions.iter().any(|row| row.topic == topic);
+                told.schedules = schedules::around(&self.parts, &image, is_read).await;
                 Ok(Response::new(told))
             }
         }
     }
 
     async fn describe_queues(&self, request: Request<DescribeQueuesRequest>) -> Reply<DescribeQueuesResponse> {
-        Ok(Response::new(queues::local(&self.parts, request.get_ref().group.as_deref())))
+        let DescribeQueuesRequest { group, schedules } = request.into_inner();
+        Ok(Response::new(match schedules.is_empty() {
+            true => queues::local(&self.parts, group.as_deref()),
+            false => schedules::local(&self.parts, &schedules),
+        }))
     }
 
     async fn reset_offsets(&self, request: Request<ResetOffsetsRequest>) -> Reply<ResetOffsetsResponse> {

@@ -48,6 +48,7 @@ mod reassignments;
 mod records;
 mod recovery;
 mod router;
+mod schedules;
 mod schemas;
 pub mod server;
 mod stop_check;

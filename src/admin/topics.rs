@@ -51,7 +51,9 @@ impl Topics for TopicsService {
         let DescribeTopicRequest { name, local_only } = request.into_inner();
         let mut answer = self.describe_here(&name)?;
         if !local_only {
-            self.ask_leaders(&mut answer).await;
+            let image = self.parts.image();
+            let schedules = crate::schedules::around(&self.parts, &image, |topic| topic == name);
+            (answer.schedules, ()) = tokio::join!(schedules, self.ask_leaders(&mut answer));
         }
         Ok(Response::new(answer))
     }
@@ -201,6 +203,7 @@ fn merge(answer: &mut DescribeTopicResponse, told: DescribeTopicResponse) {
 
 fn describe(topic: &Topic, image: &Image) -> DescribeTopicResponse {
     DescribeTopicResponse {
+        schedules: Vec::new(),
         name: topic.name.clone(),
         id: topic.id.to_string(),
         internal: is_internal(&topic.name),

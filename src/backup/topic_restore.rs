@@ -14,6 +14,7 @@ use super::restore::{serving, summary};
 use super::source::{self, Source};
 use super::{claim, inspection};
 use highwater_admin_context::progress::{Progress, refused};
+use highwater_config::schedule;
 use highwater_controller::bucket::restore;
 use highwater_ids::TopicId;
 use highwater_metadata::bucket_change::BucketChange;
@@ -69,8 +70,16 @@ pub(crate) async fn run(
     }
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
+    let is_schedule = saved.configs.get(schedule::TARGET.name()).is_some_and(|target| !target.is_empty());
+    summary.warnings.extend(is_schedule.then(|| {
+        format!(
+            "the schedule topic is restored with {}=true, because its target may have its records",
+            schedule::PAUSED
+        )
+    }));
     let renamed = |topic: SavedTopic| {
-        let topic = SavedTopic { id: hold.target, name: name.clone(), is_mirror: false, ..topic };
+        let mut topic = SavedTopic { id: hold.target, name: name.clone(), is_mirror: false, ..topic };
+        topic.configs.extend(is_schedule.then(|| (schedule::PAUSED.name().to_string(), "true".to_string())));
         Contents { topics: vec![topic], ..Contents::default() }
     };
     let replicas_max = request.max_replicas.map_or(usize::MAX, |count| count as usize);

@@ -20,7 +20,7 @@ use highwater_cluster::node::ClusterMember;
 use highwater_cluster::recovery::recoverer::{Recoverer, RecovererParts};
 use highwater_cluster::session::{self, SessionParts};
 use highwater_cluster::states::ReplicaClient;
-use highwater_cluster::{formation, joining, refill, server, share_loads};
+use highwater_cluster::{clocks, formation, joining, refill, server, share_loads};
 use highwater_config::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT, ISOLATED_CLOSE};
 use highwater_config::node::ListenerConfig;
 use highwater_config::storage::FLUSH_THREADS;
@@ -52,7 +52,6 @@ use highwater_replica::config::ReplicaConfig;
 use highwater_replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
 use highwater_security::sasl;
 use highwater_security::sasl::logins::Logins;
-use highwater_share::dead_letters::writer::DeadLetterWriter;
 use highwater_share::manager::{ShareParts, Shares};
 use highwater_tier::probe;
 use highwater_transaction::coordinator as transactions;
@@ -186,10 +185,12 @@ impl StartedParts {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
-            dead_letters: Arc::new(DeadLetterWriter::new(self.config.clone(), node.quorum.clone(), channel.clone())),
+            controller: channel.clone(),
         });
         let _ = local_shares.set(shares.clone());
         let stop = self.ports_stop.subscribe();
+        tokio::spawn(shares.schedules().clone().run(stop.clone()));
+        tokio::spawn(clocks::run(shares.schedules().clone(), share_leaders.clone(), stop.clone()));
         tokio::spawn(share_loads::run(groups.clone(), node.quorum.clone(), share_leaders, stop));
         let services = Arc::new(Services {
             config: self.config.clone(),

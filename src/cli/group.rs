@@ -11,7 +11,7 @@ mod config;
 mod delete;
 mod describe;
 mod queue;
-mod redrive;
+pub(crate) mod redrive;
 mod reset_offsets;
 
 const STATES: [&str; 8] =

@@ -28,13 +28,15 @@ const DIFFERENCES: &[(&str, Difference)] = &[
     ("MetricsSubscription", Renamed("matches", "match")),
     ("Node", Hidden(&["broker", "controller", "liveness"])),
     ("QueueCounts", NullIf("waiting_unknown", &["waiting"])),
-    ("QueueCounts", NullIf("locked_unknown", &["locked"])),
+    ("QueueCounts", NullIf("locked_unknown", &["locked", "deferred", "blocked", "stalled_partitions"])),
     ("QueueCounts", NullIf("archiving_unknown", &["archiving"])),
     ("QueueCounts", NullIf("failures_unknown", &["redelivered", "dead"])),
     ("ResetOffset", Renamed("current", "committed")),
     ("ResetOffsetsResponse", Renamed("is_new_group", "new_group")),
     ("RestoreSummary", Renamed("is_checked", "checked")),
     ("RestoreSummary", Renamed("is_owner_running", "owner_is_running")),
+    ("Schedule", Hidden(&["partition"])),
+    ("Schedule", NullIf("unknown", &["scheduled"])),
 ];
 
 pub(crate) fn of(message: &impl Message) -> Value {

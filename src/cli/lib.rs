@@ -53,6 +53,7 @@ mod reassignments;
 pub mod record_bytes;
 mod record_json;
 mod record_schemas;
+mod schedules;
 pub mod schema;
 pub mod security;
 mod staleness;

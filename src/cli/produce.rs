@@ -4,12 +4,16 @@ use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
 use super::record_json;
 use super::record_schemas::Encoder;
+use super::schedules;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use clap::Args;
 use highwater_client::metadata::Metadata;
 use highwater_client::producer::{Acks, Options, Producer, RecordToSend};
+use highwater_platform::clock;
+use highwater_records::due::{DELIVER_AFTER, DELIVER_AT};
 use highwater_schema::framing::Part;
+use highwater_text::times;
 use serde_json::json;
 use std::io::{self, BufRead, Read};
 use std::time::Duration;
@@ -37,6 +41,7 @@ Examples:
   echo 'a book' | highwater produce orders
   printf 'alice:a book\\nbob:a pen\\n' | highwater produce orders --key-separator :
   echo '{\"id\": 1, \"item\": \"a book\"}' | highwater produce orders --subject orders-value
+  echo 'send a reminder' | highwater produce jobs.later --delay 10m
   seq 1 100000 | highwater produce numbers --acks 1
   highwater consume orders --from-beginning --until-end -o json | highwater produce copy --json")]
 pub struct Produce {
@@ -66,6 +71,12 @@ pub struct Produce {
     /// The Protobuf message of the values [default: the first of the schema]
     #[arg(long, value_name = "NAME", requires = "subject")]
     message: Option<String>,
+    /// Deliver the records after this time, such as 90s, 10m or 7d; the topic must be a schedule topic
+    #[arg(long, value_name = "DURATION", value_parser = times::duration_ms)]
+    delay: Option<i64>,
+    /// Deliver the records at this time, such as 2027-01-04T09:00:00Z; the topic must be a schedule topic
+    #[arg(long, value_name = "TIME", value_parser = times::datetime_ms, conflicts_with = "delay")]
+    at: Option<i64>,
 }
 
 impl Produce {
@@ -95,6 +106,13 @@ impl Produce {
         };
         if let Some(record) = &mut parsed {
             encoders.iter().try_for_each(|encoder| encoder.encode(record))?;
+            let due = match (self.delay, record.timestamp_ms) {
+                (Some(ms), None) => Some((DELIVER_AFTER, ms)),
+                // The delay counts from now, and not from the timestamp that a line of JSON has.
+                (Some(ms), Some(_)) => Some((DELIVER_AT, clock::wall_ms().saturating_add(ms))),
+                (None, _) => self.at.map(|ms| (DELIVER_AT, ms)),
+            };
+            record.headers.extend(due.map(|(name, ms)| (Bytes::from(name), Some(Bytes::from(ms.to_string())))));
         }
         Ok(parsed)
     }
@@ -104,6 +122,9 @@ pub async fn run(produce: Produce, access: &ClusterAccess, format: Format) -> an
     let encoders = produce.encoders(access).await?;
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &produce.topic);
     let partitions = metadata.partitions(TOPIC_DEADLINE).await?;
+    if produce.delay.or(produce.at).is_some() {
+        schedules::check_is_schedule(access, &produce.topic).await?;
+    }
     let options = Options { acks: produce.acks, linger: Duration::ZERO, deadline: Some(BATCH_DEADLINE) };
     let (acked, _) = mpsc::channel(1);
     let mut producer = Producer::start(&metadata, partitions, options, acked).await?;

@@ -44,7 +44,7 @@ enum Command {
     Create {
         /// The name of the new topic
         name: String,
-        /// Number of partitions [default: the brokers' num.partitions]
+        /// Number of partitions [default: the brokers' num.partitions, or those of a schedule topic's target]
         #[arg(long, short = 'p', value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
         /// Number of replicas of each partition [default: the brokers' default.replication.factor]
@@ -108,8 +108,8 @@ Examples:
     Delete {
         /// The name of the topic
         name: String,
-        /// Do not ask for confirmation, even if a share group loses dead letters or dead records, or the topic is a
-        /// mirror whose source may no longer have the records
+        /// Do not ask for confirmation, even if the topic has scheduled records, a share group loses dead letters or
+        /// dead records, or the topic is a mirror whose source may no longer have the records
         #[arg(long)]
         yes: bool,
     },
@@ -124,6 +124,10 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
         Command::Purge(purge) => purge::run(purge, access, format).await,
         Command::Create { name, partitions, replication_factor, config, validate_only } => {
             let (mut topics, configs) = (access.topics().await?, by_name(config)?);
+            let partitions = match partitions {
+                None => crate::schedules::partitions_of_target(access, &configs).await,
+                given => given,
+            };
             let request =
                 CreateTopicRequest { name: name.clone(), partitions, replication_factor, configs, validate_only };
             let created = topics.create(request).await.map_err(call_error)?.into_inner();
@@ -175,6 +179,7 @@ fn print(topic: &DescribeTopicResponse, is_stale: bool) -> anyhow::Result<()> {
     let configs: BTreeMap<_, _> = topic.configs.iter().collect();
     let configs: Vec<String> = configs.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
     output::line(format!("configs  {}", if configs.is_empty() { "all default".into() } else { configs.join(" ") }))?;
+    topic.schedules.iter().flat_map(|schedule| crate::schedules::lines(schedule, 9)).try_for_each(output::line)?;
     output::line("")?;
     let mut head = vec![
         "partition",

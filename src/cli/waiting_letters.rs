@@ -2,7 +2,7 @@
 
 use super::cluster_access::{ClusterAccess, call_error};
 use super::confirmation;
-use super::output;
+use super::{output, schedules};
 use futures::future::join_all;
 use highwater_proto::admin::{
     DeadLetterTopic, DescribeGroupRequest, DescribeGroupResponse, GroupSummary, ListGroupsRequest,
@@ -37,7 +37,8 @@ pub(crate) async fn describe(access: &ClusterAccess, group: &str) -> anyhow::Res
     }
 }
 
-/// Asks before records of a topic are deleted, if unsent letters or dead records without copies may be among them.
+/// Asks before records of a topic are deleted, if scheduled records, unsent letters or dead records without copies may
+/// be among them.
 /// `deleted_below` returns the offset below which a partition loses its records; `None` if it loses none.
 ///
 /// A group that cannot be asked gives only a warning. Deleting is the way out of a full disk, so it must work while
@@ -50,7 +51,7 @@ pub(crate) async fn confirm_for_topic(
 ) -> anyhow::Result<()> {
     let request = ListGroupsRequest { types: vec!["share".into()], ..ListGroupsRequest::default() };
     let listed = access.groups().await?.list(request).await.map_err(call_error)?.into_inner().groups;
-    let mut has_loss = false;
+    let mut has_loss = schedules::warn_of_deletion(access, topic).await;
     for summaries in listed.chunks(DESCRIPTIONS_AT_ONCE) {
         let descriptions = join_all(summaries.iter().map(|summary| describe_listed(access, summary))).await;
         for group in descriptions.into_iter().flatten() {
@@ -64,7 +65,7 @@ pub(crate) async fn confirm_for_topic(
             let rows = || group.partitions.iter().filter(|row| row.topic == topic);
             // The dead records without letters lie at or above the group's start.
             let affected = rows().filter(|row| row.committed < deleted_below(row.partition));
-            let waiting: u64 = affected.filter_map(|row| row.queue).map(|queue| queue.archiving).sum();
+            let waiting: u64 = affected.filter_map(|row| row.queue.as_ref()).map(|queue| queue.archiving).sum();
             let Some(letters) = group.dead_letters.as_ref().filter(|letters| !letters.copies_records) else {
                 if waiting > 0 {
                     warn(&group.name, waiting);

@@ -10,6 +10,7 @@
 //! any node ──────→ states ───→ PartitionStates and DiskSpace, at the broker that hosts the replicas
 //! a coordinator ─→ log_ends ─→ LogEnds, at the leaders of the partitions
 //! a coordinator ─→ share_loads ─→ LoadShares, at the leaders whose share partitions have work without a fetch
+//! a schedule's leader ─→ clocks ─→ ReadClock, at some other brokers
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
 //! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
 //! a node, when the level rises ─→ format_guard: older releases must refuse its data directory
@@ -25,6 +26,7 @@ mod admission;
 mod agreement;
 mod bucket_peers;
 pub mod channel;
+pub mod clocks;
 pub mod confirmation;
 mod disk_space;
 pub mod format_guard;

@@ -16,6 +16,7 @@ use highwater_metadata::command::{Answer, BrokerRegistration, MetadataError};
 use highwater_metadata::intent::Intent;
 use highwater_metadata::levels::{self, Level};
 use highwater_metadata::raft::types::{decode_message, encode_message};
+use highwater_platform::clock;
 use highwater_platform::tls::stream::Peer;
 use highwater_proto::cluster::*;
 use parking_lot::Mutex;
@@ -235,6 +236,11 @@ impl cluster_server::Cluster for ClusterService {
         self.node.cluster.check(&request.get_ref().cluster_id)?;
         self.replicas.answer_load_shares(request.get_ref())?;
         Ok(Response::new(LoadSharesAnswer { cluster_id: self.node.cluster.text() }))
+    }
+
+    async fn read_clock(&self, request: Request<ReadClockRequest>) -> Result<Response<ReadClockAnswer>, Status> {
+        self.node.cluster.check(&request.get_ref().cluster_id)?;
+        Ok(Response::new(ReadClockAnswer { cluster_id: self.node.cluster.text(), now_ms: clock::wall_ms() }))
     }
 
     async fn disk_space(&self, request: Request<DiskSpaceRequest>) -> Result<Response<DiskSpaceAnswer>, Status> {

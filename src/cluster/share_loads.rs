@@ -1,7 +1,7 @@
 //! Lets the leaders of partitions load share partitions that no member fetches from.
 //!
-//! Only a group's coordinator knows that dead letters wait, or that a partition needs its start. It asks the leader
-//! each second for as long as that lasts, so a lost call or a new leader needs no special care.
+//! Only a group's coordinator knows that dead letters wait, that a redrive runs, or that a partition needs its start.
+//! It asks the leader each second for as long as that lasts, so a lost call or a new leader needs no special care.
 
 use super::states::{LocalReplicas, ReplicaClient, id_of, partition_of};
 use futures::future::join_all;
@@ -104,7 +104,7 @@ impl LocalReplicas {
         let group: Arc<str> = group.into();
         for id in partitions {
             // If this broker does not lead the partition yet, the next round asks again.
-            drop(shares.load(&group, *id));
+            drop(shares.load(&group, *id).map(|share| share.ask_for_news()));
         }
     }
 }

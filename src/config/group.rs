@@ -11,7 +11,13 @@ use std::sync::LazyLock;
 pub const SESSION_KEYS: [SessionKeys; 3] = [consumer::SESSION_KEYS, share::SESSION_KEYS, streams::SESSION_KEYS];
 
 static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-    sorted(&[assignment_interval::GROUP_CONFIGS, consumer::GROUP_CONFIGS, share::GROUP_CONFIGS, streams::GROUP_CONFIGS])
+    sorted(&[
+        assignment_interval::GROUP_CONFIGS,
+        consumer::GROUP_CONFIGS,
+        share::GROUP_CONFIGS,
+        share::JOB_CONFIGS,
+        streams::GROUP_CONFIGS,
+    ])
 });
 
 /// All group configs, sorted by name.

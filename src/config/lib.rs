@@ -50,6 +50,7 @@ pub mod paths;
 pub mod properties;
 mod refused;
 pub mod sasl;
+pub mod schedule;
 pub mod schemas;
 pub mod secret;
 pub mod share;

@@ -11,6 +11,8 @@ pub const SESSION_KEYS: SessionKeys = [SESSION_TIMEOUT, HEARTBEAT_INTERVAL];
 const DELIVERIES: Kind = int(1, 10_000);
 /// The stored state of a partition has up to two runs for each unfinished record, and must fit into one batch.
 const LOCKS: Kind = int(1, 10_000);
+/// The highest value of `highwater.share.deferred.max`.
+pub const DEFERRED_RECORDS_MAX: i64 = 1_000_000;
 
 configs! {
     GROUP_CONFIGS: Group;
@@ -49,13 +51,31 @@ configs! {
 }
 
 configs! {
+    JOB_CONFIGS: Group;
+    /// The wait before the first retry of a record in a share group. It doubles with each delivery, and a random part
+    /// of up to half is taken off. With 0, a failed record comes again at once.
+    BACKOFF: i32 = define("highwater.share.backoff.ms", "0", int(0, I32));
+    /// The longest wait before a retry, unless the first wait is longer.
+    BACKOFF_MAX: i32 = define("highwater.share.backoff.max.ms", "900000", POSITIVE);
+    /// With key, a share group delivers one record of a key at a time, in the order of their offsets.
+    ORDER: String = define("highwater.share.order", "none", Kind::OneOf(&["none", "key"]));
+    /// Records of one partition that wait for a retry or for their key. Above it the group takes no new ones there.
+    DEFERRED_MAX: i32 = define("highwater.share.deferred.max", "100000", int(1, DEFERRED_RECORDS_MAX));
+}
+
+/// Whether this is one of the group configs for back-off and order.
+pub fn is_job_config(name: &str) -> bool {
+    JOB_CONFIGS.iter().any(|definition| definition.name == name)
+}
+
+configs! {
     BROKER_CONFIGS: Broker;
     MIN_SESSION_TIMEOUT: i32 = lowest("group.share.min.session.timeout.ms", "45000", POSITIVE);
     MAX_SESSION_TIMEOUT: i32 = highest("group.share.max.session.timeout.ms", "60000", POSITIVE);
     MIN_HEARTBEAT_INTERVAL: i32 = lowest("group.share.min.heartbeat.interval.ms", "5000", POSITIVE);
     MAX_HEARTBEAT_INTERVAL: i32 = highest("group.share.max.heartbeat.interval.ms", "15000", POSITIVE);
     MIN_LOCK_DURATION: i32 = lowest("group.share.min.record.lock.duration.ms", "15000", POSITIVE);
-    MAX_LOCK_DURATION: i32 = highest("group.share.max.record.lock.duration.ms", "60000", POSITIVE);
+    MAX_LOCK_DURATION: i32 = highest("group.share.max.record.lock.duration.ms", "43200000", POSITIVE);
     MIN_DELIVERY_COUNT_LIMIT: i32 = lowest("group.share.min.delivery.count.limit", "2", DELIVERIES);
     MAX_DELIVERY_COUNT_LIMIT: i32 = highest("group.share.max.delivery.count.limit", "10", DELIVERIES);
     MIN_RECORD_LOCKS: i32 = lowest("group.share.min.partition.max.record.locks", "100", LOCKS);
@@ -94,6 +114,11 @@ pub struct ShareSettings {
     pub dead_letter_topic: Option<String>,
     /// Dead letters carry the record's key and value.
     pub copies_dead_records: bool,
+    /// 0 means no back-off.
+    pub backoff_ms: i32,
+    pub backoff_max_ms: i32,
+    pub is_ordered: bool,
+    pub deferred_max: i32,
 }
 
 /// The place where a group starts in a topic that it has not read before.
@@ -142,6 +167,10 @@ impl ShareDefaults {
             allows_renew: RENEW_ENABLE.stored_or_default(&own),
             dead_letter_topic: DEAD_LETTER_TOPIC.stored(&own).filter(|name| !name.is_empty()),
             copies_dead_records: DEAD_LETTER_COPY.stored_or_default(&own),
+            backoff_ms: BACKOFF.stored_or_default(&own),
+            backoff_max_ms: BACKOFF_MAX.stored_or_default(&own),
+            is_ordered: own(ORDER.name()) == Some("key"),
+            deferred_max: DEFERRED_MAX.stored_or_default(&own),
         }
     }
 }

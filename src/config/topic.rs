@@ -3,6 +3,7 @@
 use super::declare::*;
 use super::definition::{self, Change, ConfigError, Definition, Kind};
 use super::key::{InForce, Shape, Value};
+use super::schedule;
 use super::schemas::{self, Validation};
 use super::storage::{PARTITION_PRODUCERS_MAX, PRODUCER_ID_EXPIRATION_MS};
 use super::topic_tiering::{self, Tiering};
@@ -127,8 +128,9 @@ const fn level(name: &'static str, default: &'static str, kind: Kind) -> Definit
     define(name, default, kind).text(doc).on_brokers(name)
 }
 
-static DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| sorted(&[TOPIC_CONFIGS, schemas::TOPIC_CONFIGS, topic_tiering::TOPIC_CONFIGS]));
+static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    sorted(&[TOPIC_CONFIGS, schedule::TOPIC_CONFIGS, schemas::TOPIC_CONFIGS, topic_tiering::TOPIC_CONFIGS])
+});
 
 /// All topic configs, sorted by name.
 pub fn definitions() -> &'static [Definition] {
@@ -221,7 +223,12 @@ impl TopicConfig {
     /// `topic` gives the values of topic configs, and `broker` those of broker configs.
     pub fn resolve(topic: InForce<'_>, broker: InForce<'_>, is_tiered: bool) -> TopicConfig {
         let policies = CLEANUP_POLICY.of(topic);
-        let has_policy = |policy: &str| definition::items(&policies).any(|item| item == policy);
+        // The leader of a schedule topic deletes its records once they are delivered, and nothing else may.
+        let is_schedule = !topic(schedule::TARGET.definition()).is_empty();
+        let has_policy = |policy: &str| match is_schedule {
+            true => policy == "delete",
+            false => definition::items(&policies).any(|item| item == policy),
+        };
         let compression_type = COMPRESSION_TYPE.of(topic);
         let level = match compression_type.as_str() {
             "gzip" => Some(GZIP_LEVEL),
@@ -229,7 +236,8 @@ impl TopicConfig {
             "zstd" => Some(ZSTD_LEVEL),
             _ => None,
         };
-        let (retention_ms, retention_bytes) = (RETENTION_MS.of(topic), RETENTION_BYTES.of(topic));
+        let (retention_ms, retention_bytes) =
+            if is_schedule { (-1, -1) } else { (RETENTION_MS.of(topic), RETENTION_BYTES.of(topic)) };
         TopicConfig {
             segment_bytes: INTERNAL_SEGMENT_BYTES.of(topic).unwrap_or_else(|| SEGMENT_BYTES.of(topic)),
             segment_ms: SEGMENT_MS.of(topic),

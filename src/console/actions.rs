@@ -8,7 +8,7 @@ use highwater_proto::admin::*;
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
 use highwater_text::escape::escaped;
-use highwater_text::quoting;
+use highwater_text::{quoting, times};
 
 /// Leaves time for the refusal to arrive before the console gives up on the call.
 const PROMOTION_TIMEOUT_MS: u32 = 10_000;
@@ -165,6 +165,7 @@ fn record(form: &Fields) -> Result<SendRecordRequest, String> {
         key: form.optional("key").map(String::into_bytes),
         value: (!form.is_set("tombstone")).then(|| form.text("value").into_bytes()),
         headers: form.pairs("headers")?.into_iter().map(header).collect(),
+        delay_ms: form.optional("delay").as_deref().map(times::duration_ms).transpose()?.map(i64::unsigned_abs),
         uses_topic_subjects: !form.is_set("as_text"),
         key_subject: form.text("key_subject").trim().to_string(),
         value_subject: form.text("value_subject").trim().to_string(),

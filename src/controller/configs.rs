@@ -2,6 +2,7 @@
 
 use super::client_metrics::check_subscription;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
+use super::schedules;
 use super::tiers::{self, TierDefaults};
 use highwater_config::bounded::SessionKeys;
 use highwater_config::broker::BrokerConfigs;
@@ -58,13 +59,12 @@ fn check(
     match &change.resource {
         ConfigResource::ClientMetrics(_) => check_subscription(image, given, change, new_subscriptions),
         ConfigResource::Topic(name) => {
-            if !image.topic_ids.contains_key(name) {
-                return Err(MetadataError::UnknownTopic.into());
-            }
+            let known = image.topic_by_name(name).ok_or(MetadataError::UnknownTopic)?;
             let change =
                 normalise_each(change, |name, value| topic::normalise(name, value).map_err(|e| e.to_string()))?;
             check_lags(image, &change)?;
             check_tiering(image, given, &change)?;
+            schedules::check_change(image, known, own_after(image, &change))?;
             Ok(change)
         }
         ConfigResource::Broker(id) => {
@@ -116,7 +116,7 @@ fn with_dynamic_bounds(image: &Image, given: &BrokerConfigs) -> BrokerConfigs {
 }
 
 /// Returns a function that looks up the resource's own values, as they are after the change.
-fn own_after<'a>(image: &'a Image, change: &'a ConfigChange) -> impl Fn(&str) -> Option<&'a str> {
+fn own_after<'a>(image: &'a Image, change: &'a ConfigChange) -> impl Fn(&str) -> Option<&'a str> + Copy {
     let known = image.configs.own(&change.resource);
     move |name| change.set.get(name).map_or_else(|| known(name), Option::as_deref)
 }

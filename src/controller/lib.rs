@@ -61,6 +61,7 @@ pub mod recovery;
 pub mod releases;
 pub mod replica_count;
 pub mod replica_states;
+mod schedules;
 mod tiers;
 pub mod topics;
 mod unclean;

@@ -3,6 +3,7 @@
 use super::assignments::{self, TopicDefaults, count_of};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, PARTS_BYTES_MAX, Packer, Plan, TOPICS_PER_COMMAND_MAX, TooLarge};
+use super::schedules::{self, NewTargets};
 use super::tiers;
 use highwater_config::topic;
 use highwater_ids::*;
@@ -29,7 +30,7 @@ pub(crate) fn create(
     let mut packer = Packer::new(TOPICS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let mut names = BTreeSet::new();
     let mut similar_names = SimilarNames::new(image);
-    let mut asked = 0usize;
+    let (mut asked, new_targets) = (0usize, NewTargets::of(&topics));
     let items = topics
         .into_iter()
         .enumerate()
@@ -43,6 +44,7 @@ pub(crate) fn create(
                     assignments::of_new_topic(image, defaults, loads, seed.wrapping_add(number as u64), &intent)
                 })
                 .and_then(|assignments| {
+                    schedules::check_new(image, &intent, assignments.len(), &new_targets)?;
                     asked += assignments.len();
                     within_request(asked).map(|()| assignments)
                 });

@@ -9,6 +9,7 @@ mod balance;
 mod canary;
 mod clients;
 mod failures;
+mod jobs;
 mod machines;
 mod members;
 mod mirrors;
@@ -30,7 +31,7 @@ enum Needs {
 }
 
 /// In the order in which findings of equal severity are shown: causes before their effects.
-const CHECKS: [(&str, Needs, Check); 19] = [
+const CHECKS: [(&str, Needs, Check); 21] = [
     ("quorum", Needs::Nothing, members::quorum),
     ("nodes", Needs::CurrentImage, members::nodes),
     ("addresses", Needs::Both, addresses::advertised),
@@ -46,6 +47,8 @@ const CHECKS: [(&str, Needs, Check); 19] = [
     ("racks", Needs::CurrentImage, racks::racks),
     ("balance", Needs::Both, balance::balance),
     ("groups", Needs::Both, clients::groups),
+    ("queues", Needs::Both, jobs::queues),
+    ("schedules", Needs::Both, jobs::schedules),
     ("transactions", Needs::AllNodes, clients::transactions),
     ("links", Needs::Both, mirrors::links),
     ("versions", Needs::CurrentImage, members::versions),

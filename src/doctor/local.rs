@@ -26,8 +26,12 @@ use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::health::HealthFactsSource;
 use highwater_telemetry::traffic::totals;
 use prost::Message;
+use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
+
+/// The most share partitions, and the most partitions of schedule topics, in the facts.
+const QUEUES_MAX: usize = 100;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -122,6 +126,10 @@ impl LocalNode {
             .min();
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
+        let mut held: Vec<_> = queues.iter().filter(|led| led.deferred + led.blocked > 0).cloned().collect();
+        held.sort_by_key(|led| Reverse((led.is_stalled, led.blocked, led.deferred)));
+        let schedules = self.shares.get().map(|shares| shares.schedules().statistics()).unwrap_or_default();
+        let troubled = schedules.into_iter().filter(|led| led.problem.is_some() || led.late.as_secs() > 0);
         NodeFacts {
             node,
             version: env!("CARGO_PKG_VERSION").into(),
@@ -152,6 +160,8 @@ impl LocalNode {
             refuses_connections: canary.refuses_connections,
             is_admin_port_local: is_loopback(&self.config.admin_listener.bind),
             blocked_dead_letters: blocked_queues.map(|led| led.archiving).sum(),
+            held_queues: held.into_iter().take(QUEUES_MAX).map(views::queues::queue).collect(),
+            troubled_schedules: troubled.take(QUEUES_MAX).map(|led| views::queues::schedule(led, &image)).collect(),
             ..NodeFacts::default()
         }
     }

@@ -141,6 +141,12 @@ impl PartitionEpoch {
 
 impl ProducerId {
     pub const NONE: ProducerId = ProducerId(-1);
+    /// The ids under which brokers copy records exactly once. No client gets or may use one.
+    pub const OF_TRANSFERS: std::ops::Range<i64> = 0x4857 << 48..0x4858 << 48;
+
+    pub fn is_of_transfer(self) -> bool {
+        Self::OF_TRANSFERS.contains(&self.0)
+    }
 }
 
 /// One partition of one topic, by the topic's id. Folders, fetches and elections use it as their key.

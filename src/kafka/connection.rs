@@ -27,7 +27,7 @@ use highwater_platform::clock;
 use highwater_platform::stop::stopped;
 use highwater_wire::apis;
 use highwater_wire::codec::{self, Header};
-use highwater_wire::frame::{FrameLimits, FrameReader};
+use highwater_wire::frame::{FrameError, FrameLimits, FrameReader};
 use std::future::Future;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -77,7 +77,9 @@ where
     let slow_log = charged.services.state.slow_log.clone();
     charged.traffic.set_principal(&charged.identity.principal.to_string());
     let timers = RequestTimers::new(charged.traffic.clone(), slow_log, charged.peer, charged.is_replica_listener);
-    let shared = Shared { throttle: charged.throttle.clone(), reply_bytes, timers };
+    let (shares, number) = (charged.services.shares.clone(), charged.connection);
+    let holds_records = Box::new(move || shares.holds_records(number));
+    let shared = Shared { throttle: charged.throttle.clone(), reply_bytes, timers, holds_records };
     let frames = FrameReader::new(reader, limits);
     serve(frames, writer, with_quotas(charged, start), shared, WRITE_DEADLINE, stop).await
 }
@@ -94,13 +96,15 @@ struct Shared {
     throttle: Arc<ThrottleState>,
     reply_bytes: Arc<Budget>,
     timers: RequestTimers,
+    /// Whether a member of a share group has locked records through this connection.
+    holds_records: Box<dyn Fn() -> bool + Send>,
 }
 
 async fn serve<R, W>(
     frames: FrameReader<CountedReader<R>>,
     mut writer: W,
     start: Starter,
-    Shared { throttle, reply_bytes, timers }: Shared,
+    Shared { throttle, reply_bytes, timers, holds_records }: Shared,
     unread_max: Duration,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), CloseReason>
@@ -154,6 +158,8 @@ where
                     // The peer has closed the connection, so nobody would read an answer.
                     return Ok(());
                 }
+                // A job may take longer than connections.max.idle.ms, and its lock would end with the connection.
+                Err(FrameError::Idle(_)) if holds_records() => state.frames.restart_deadlines(),
                 Err(error) => return Err(error.into()),
             },
             () = wait_until(had_bytes.then_some(write_deadline)) => return Err(CloseReason::NotReading(unread_max)),

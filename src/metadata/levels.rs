@@ -85,6 +85,8 @@ features! {
     /// Release 0.4 gives a new partition an empty ELR, so its image would differ.
     5 EligibleFromCreation "eligible replicas of new partitions";
     5 Schemas "the schema registry";
+    /// Share states are stored in parts, and dead letters are written exactly once.
+    5 Jobs "back-off, delays, order by key and reviving dead records";
 }
 
 impl Feature {

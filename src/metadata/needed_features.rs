@@ -10,7 +10,7 @@ use super::image::bucket::READ_ONLY_STORE;
 use super::intent::Intent;
 use super::levels::Feature;
 use super::mirror_change::MirrorChange;
-use highwater_config::{assignment_interval, limits, schemas, topic_tiering};
+use highwater_config::{assignment_interval, limits, schedule, schemas, share, topic_tiering};
 use highwater_proto::metadata::Change;
 use highwater_proto::metadata::change::Kind;
 use prost::Message;
@@ -105,6 +105,7 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
             Some(Feature::HostOverrides)
         }
         _ if schemas::is_topic_config(name) || name == schemas::BYTES_MAX.name() => Some(Feature::Schemas),
+        _ if schedule::is_topic_config(name) || share::is_job_config(name) => Some(Feature::Jobs),
         _ => None,
     }
 }

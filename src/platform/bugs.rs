@@ -35,11 +35,19 @@ pub enum Bug {
     ReuseSchemaIds,
     /// A node says that a schema does not exist, without proving that its metadata is current.
     StaleSchemas,
+    /// The leader of a schedule topic believes its own clock alone.
+    TrustOwnClock,
+    /// A new leader repeats the stored step of a transfer under a new number.
+    RenumberSteps,
+    /// An ordered share group does not store its locks.
+    ForgetKeyLocks,
+    /// A redrive does not remember which letters earlier jobs have used.
+    ForgetUsedLetters,
 }
 
 /// The bugs with their names.
 #[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
-pub const NAMES: [(&str, Bug); 14] = [
+pub const NAMES: [(&str, Bug); 18] = [
     ("ack-before-isr", Bug::AckBeforeIsr),
     ("no-truncation", Bug::NoTruncation),
     ("no-fsync", Bug::NoFsync),
@@ -54,6 +62,10 @@ pub const NAMES: [(&str, Bug); 14] = [
     ("confirm-before-store", Bug::ConfirmBeforeStore),
     ("reuse-schema-ids", Bug::ReuseSchemaIds),
     ("stale-schemas", Bug::StaleSchemas),
+    ("trust-own-clock", Bug::TrustOwnClock),
+    ("renumber-steps", Bug::RenumberSteps),
+    ("forget-key-locks", Bug::ForgetKeyLocks),
+    ("forget-used-letters", Bug::ForgetUsedLetters),
 ];
 
 /// Whether a real node of this build can have deliberate bugs.

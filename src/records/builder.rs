@@ -8,6 +8,9 @@ use super::varint;
 use bytes::{BufMut, Bytes, BytesMut};
 use highwater_ids::*;
 
+/// The most bytes that a record takes before its key.
+pub const RECORD_START_BYTES_MAX: usize = 21;
+
 /// Collects records; [`build`](Self::build) makes the batch.
 ///
 /// Invariant: `body` holds `count` records with rising offset deltas up to `last_offset_delta`.
@@ -117,6 +120,27 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
     ) {
+        let header_count = headers.clone().count();
+        let headers_size: usize = headers.clone().map(|(key, value)| size_of(Some(key)) + size_of(value)).sum();
+        let content_size = size_of(key) + size_of(value) + varint::size_of_long(header_count as i64) + headers_size;
+        self.begin_record(offset_delta, timestamp_ms, content_size);
+        put_bytes(&mut self.body, key);
+        put_bytes(&mut self.body, value);
+        varint::put_long(&mut self.body, header_count as i64);
+        for (key, value) in headers {
+            put_bytes(&mut self.body, Some(key));
+            put_bytes(&mut self.body, value);
+        }
+    }
+
+    /// Adds a record at the next offset, with the key, value and headers that `Record::content` has returned.
+    pub fn append_content(&mut self, timestamp_ms: i64, content: &[u8]) {
+        self.begin_record(self.last_offset_delta + 1, timestamp_ms, content.len());
+        self.body.put_slice(content);
+    }
+
+    /// Writes the fields before a record's key.
+    fn begin_record(&mut self, offset_delta: i64, timestamp_ms: i64, content_size: usize) {
         assert!(offset_delta > self.last_offset_delta, "records are appended in offset order");
         if self.count == 0 {
             self.header.base_timestamp_ms = timestamp_ms;
@@ -125,28 +149,13 @@ impl BatchBuilder {
             self.header.max_timestamp_ms = self.header.max_timestamp_ms.max(timestamp_ms);
         }
         let timestamp_delta = timestamp_ms.wrapping_sub(self.header.base_timestamp_ms);
-        let header_count = headers.clone().count();
-        let headers_size: usize = headers.clone().map(|(key, value)| size_of(Some(key)) + size_of(value)).sum();
-        let size = 1
-            + varint::size_of_long(timestamp_delta)
-            + varint::size_of_long(offset_delta)
-            + size_of(key)
-            + size_of(value)
-            + varint::size_of_long(header_count as i64)
-            + headers_size;
+        let size = 1 + varint::size_of_long(timestamp_delta) + varint::size_of_long(offset_delta) + content_size;
         self.body.reserve(varint::size_of_long(size as i64) + size);
         varint::put_long(&mut self.body, size as i64);
         // Record attributes; none is defined.
         self.body.put_u8(0);
         varint::put_long(&mut self.body, timestamp_delta);
         varint::put_long(&mut self.body, offset_delta);
-        put_bytes(&mut self.body, key);
-        put_bytes(&mut self.body, value);
-        varint::put_long(&mut self.body, header_count as i64);
-        for (key, value) in headers {
-            put_bytes(&mut self.body, Some(key));
-            put_bytes(&mut self.body, value);
-        }
         self.count += 1;
         self.last_offset_delta = offset_delta;
     }

@@ -12,6 +12,7 @@
 use super::batch::{BatchHeader, HEADER_BYTES};
 use super::compression::Compression;
 use super::decoder::Scratch;
+use super::due::DueError;
 use super::error::RecordError;
 use super::source::{Decompressed, Source};
 use super::varint::{take_int, take_long};
@@ -50,13 +51,16 @@ pub enum Rejection {
     NoKey,
     #[error("the timestamp {0} is outside of the topic's bounds")]
     Timestamp(i64),
+    /// Found for a schedule topic, after this file's checks.
+    #[error(transparent)]
+    Due(DueError),
     /// Found by the schema registry, after this file's checks.
     #[error("{0}")]
     Schema(Box<str>),
 }
 
 /// Number of rejected records that are listed at most; a batch may hold a million.
-const REJECTED_MAX: usize = 10_000;
+pub const REJECTED_MAX: usize = 10_000;
 
 const INT_BYTES_MAX: usize = 5;
 /// Bytes that the start of a record takes at most: length, attributes, timestamp delta, offset delta, and the key's

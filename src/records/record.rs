@@ -73,11 +73,17 @@ pub struct Record<'a> {
     /// The bytes of the headers, after their count. They have been walked once.
     header_bytes: &'a [u8],
     header_count: usize,
+    content: &'a [u8],
 }
 
 impl<'a> Record<'a> {
     pub fn header_count(&self) -> usize {
         self.header_count
+    }
+
+    /// Returns the key, the value and the headers as they are stored, for `BatchBuilder::append_content`.
+    pub fn content(&self) -> &'a [u8] {
+        self.content
     }
 
     /// The headers in order, repeated keys included. A key that is not UTF-8 reads as the replacement character.
@@ -137,6 +143,7 @@ impl<'a> RecordIter<'a> {
             return None;
         }
         self.last_delta = offset_delta;
+        let content = bytes;
         let key = take_bytes(&mut bytes)?;
         let value = take_bytes(&mut bytes)?;
         let header_count = usize::try_from(varint::take_int(&mut bytes)?).ok()?;
@@ -153,7 +160,7 @@ impl<'a> RecordIter<'a> {
             TimestampType::CreateTime => self.header.base_timestamp_ms.checked_add(timestamp_delta)?,
         };
         let offset = self.header.base_offset + i64::from(offset_delta);
-        Some(Record { offset, timestamp_ms, key, value, header_bytes, header_count })
+        Some(Record { offset, timestamp_ms, key, value, header_bytes, header_count, content })
     }
 }
 

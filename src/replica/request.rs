@@ -58,7 +58,7 @@ pub struct ReadRequest {
 
 impl ReadRequest {
     /// Asks the leader for at least one batch, of whatever transaction.
-    pub(crate) fn at(offset: Offset, max_bytes: usize, current_leader_epoch: LeaderEpoch) -> ReadRequest {
+    pub fn at(offset: Offset, max_bytes: usize, current_leader_epoch: LeaderEpoch) -> ReadRequest {
         let (at_least_one, read_committed, any_replica) = (true, false, false);
         ReadRequest {
             offset,

@@ -1,20 +1,25 @@
 //! The task of one share partition. It does everything that has to wait, and ends when the share partition closes.
 
+mod jobs;
+
+use super::dead_letters::writer::DeadLetterWriter;
 use super::error::ShareError;
-use super::partition::{LEASE, Lease, Phase, SharePartition};
+use super::partition::{LEASE, Lease, PartitionState, Phase, SharePartition};
 use super::read_ahead::Found;
-use super::state_client::{StateClient, StateError, StateKey, StateWrite};
-use super::stored::StoredState;
-use super::types::{DeadLetterSink, DeadRecords, LetterOutcome, Rules};
+use super::redrive::Redriver;
+use super::state_client::{StateClient, StateError, StateKey, StateRead, StateWrite};
+use super::stored::{Now, StoredState};
+use super::types::Rules;
 use highwater_config::share::{OffsetReset, ShareDefaults};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::share_state::NO_START;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::log_limit::LogLimit;
-use highwater_platform::{clock, threads};
+use highwater_platform::{clock, random, simulated, threads};
 use highwater_replica::error::PartitionError;
 use highwater_replica::request::OffsetSpec;
 use highwater_replica::watcher::Watcher;
@@ -27,16 +32,16 @@ use tokio::time::sleep;
 
 /// The pauses of the first `QUICK_ATTEMPTS` at a task.
 const QUICK_BACKOFF: Backoff = Backoff::from_millis(4, 32);
-/// The pauses after failed writes of dead letters.
-const DEAD_LETTER_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 /// The longest time between two looks at the group's configs and the log's start.
 const TICK: Duration = Duration::from_secs(1);
 /// Batches that nobody has fetched for this long leave memory.
 const READ_AHEAD_IDLE: Duration = Duration::from_secs(10);
 /// A share partition that nobody has used for this long is unloaded.
 const UNLOAD_IDLE: Duration = Duration::from_secs(300);
-/// The most records in one call of the dead-letter sink.
-const DEAD_RECORDS_MAX: i64 = 500;
+/// A state with more runs is written in patches.
+const WHOLE_RUNS_MAX: u64 = 128;
+/// How often an ordered group stores the rest of its locks again. A new leader waits at most this much too long.
+const LOCK_REFRESH: Duration = Duration::from_secs(5);
 /// The most threads that read the disk for share groups.
 pub(crate) const DISK_READS_MAX: usize = 4;
 /// Attempts follow each other quickly for about as long as a failover takes. Then a warning is logged.
@@ -47,7 +52,8 @@ pub(crate) struct Driver {
     pub quorum: Quorum,
     pub defaults: ShareDefaults,
     pub states: StateClient,
-    pub dead_letters: Arc<dyn DeadLetterSink>,
+    pub dead_letters: DeadLetterWriter,
+    pub redriver: Redriver,
     pub disk_reads: Arc<Semaphore>,
     pub log_limit: LogLimit,
     /// Warnings of lost records have their own limit, so that those of retries cannot crowd them out.
@@ -72,23 +78,28 @@ impl Driver {
 
     pub(crate) fn rules(&self, image: &Image, group: &str) -> Rules {
         let settings = image.share_settings(&self.defaults, group);
+        let duration = |ms: i32| Duration::from_millis(ms.unsigned_abs().into());
         Rules {
-            lock_duration: Duration::from_millis(settings.lock_duration_ms.unsigned_abs().into()),
+            lock_duration: duration(settings.lock_duration_ms),
             delivery_limit: settings.delivery_count_limit,
             unfinished_max: i64::try_from(settings.record_locks_max).unwrap_or(i64::MAX),
             allows_renew: settings.allows_renew,
             read_committed: settings.read_committed,
             has_dead_letter_topic: settings.dead_letter_topic.is_some(),
+            backoff: duration(settings.backoff_ms),
+            backoff_max: duration(settings.backoff_max_ms),
+            is_ordered: settings.is_ordered,
+            deferred_max: settings.deferred_max.into(),
         }
     }
 
     async fn load_and_serve(&self, share: &SharePartition) -> UntilClosed {
         let key = StateKey { group: share.group.clone(), partition: share.source.id, leader_epoch: share.leader_epoch };
         let mut attempts = 0;
-        let (state_epoch, mut stored, lease) = loop {
+        let (StateRead { state_epoch, state: mut stored, job }, lease) = loop {
             let sent_at = clock::now();
             match self.states.read(key.clone(), attempts > 0).await {
-                Ok((epoch, stored)) => break (epoch, stored, Lease { sent_at, answered_at: clock::now() }),
+                Ok(read) => break (read, Lease { sent_at, answered_at: clock::now() }),
                 Err(StateError::Fenced(reason)) => return Err(reason),
                 Err(error) => self.pause(share, &mut attempts, "load its state", error).await,
             }
@@ -97,8 +108,12 @@ impl Driver {
         if is_new {
             stored.start = self.first_offset(share).await;
         }
+        // A large state takes a while, and fetches need the lock meanwhile.
+        let rules = share.update(|state| state.rules);
+        let machine = self.blocking(move || stored.restore(&rules, Now::read(), random::between(0..u64::MAX))).await;
         share.update(|state| {
-            state.machine = stored.restore(&state.rules);
+            (state.machine, state.job) = (machine, job);
+            state.machine.set_ordered(state.rules.is_ordered);
             state.counts.dead = state.counts.dead.max(state.machine.unfinished().archiving.unsigned_abs());
             if state.phase == Phase::Loading {
                 state.phase = Phase::Serving;
@@ -121,7 +136,13 @@ impl Driver {
         tokio::select! {
             ended = store => ended,
             ended = self.write_dead_letters(share) => ended,
-            ended = self.read_disk(share) => ended,
+            ended = self.read_disk(share, 0) => ended,
+            ended = self.read_disk(share, 1) => ended,
+            ended = self.read_keys(share) => ended,
+            ended = jobs::end_backoffs(share) => ended,
+            ended = self.watch_holdup(share) => ended,
+            // Boxed, because it is large and seldom has work.
+            ended = Box::pin(self.redrive(share)) => ended,
         }
     }
 
@@ -149,27 +170,37 @@ impl Driver {
         }
     }
 
-    /// Writes the whole state after each change. Changes that come during a write share the next one.
+    /// Writes the state after each change. Changes that come during a write share the next one.
     async fn store_changes(&self, share: &SharePartition, key: &StateKey, state_epoch: i32) -> UntilClosed {
-        let (mut stored_version, mut sequence, mut attempts) = (0, 0, 0);
+        let (mut stored_version, mut sequence, mut base_sequence, mut attempts) = (0, 0, 0, 0);
         loop {
-            let unstored = share.update(|state| {
-                let version = state.machine.version();
-                (version > stored_version).then(|| (version, StoredState::of(&state.machine)))
+            let may_patch = self.quorum.image().allows(Feature::Jobs);
+            let unstored = share.update(|PartitionState { machine, .. }| {
+                let is_patch =
+                    may_patch && machine.runs().len() as u64 > simulated::limit("whole runs", WHOLE_RUNS_MAX);
+                let form = if is_patch { StoredState::changes_of } else { StoredState::of };
+                (machine.version() > stored_version)
+                    .then(|| (machine.version(), machine.unstored().len(), form(machine, Now::read())))
             });
-            let Some((version, state)) = unstored else {
+            let Some((version, changes, state)) = unstored else {
                 share.changed.notified().await;
                 continue;
             };
             sequence += 1;
-            let sent_at = clock::now();
-            match self.states.write(StateWrite { key: key.clone(), state_epoch, sequence, state }, attempts > 0).await {
-                Ok(()) => {
-                    (stored_version, attempts) = (version, 0);
-                    share.update(|state| {
+            let (write, sent_at) =
+                (StateWrite { key: key.clone(), state_epoch, sequence, base_sequence, state }, clock::now());
+            match self.states.write(write, attempts > 0).await {
+                Ok(job) => {
+                    (stored_version, base_sequence, attempts) = (version, sequence, 0);
+                    let is_new_job = share.update(|state| {
+                        state.machine.confirm_stored(changes);
                         state.lease = Some(Lease { sent_at, answered_at: clock::now() });
                         state.wake_one();
+                        std::mem::replace(&mut state.job, job) != state.job
                     });
+                    if is_new_job {
+                        share.has_job.notify_one();
+                    }
                     share.stored.send_modify(|stored| *stored = stored.clone().and(Ok(version)));
                 }
                 Err(StateError::Fenced(reason)) => return Err(reason),
@@ -181,49 +212,10 @@ impl Driver {
         }
     }
 
-    /// Hands archiving records to the sink once they are stored as such, and then finishes them.
-    async fn write_dead_letters(&self, share: &SharePartition) -> UntilClosed {
-        let mut failures = 0u32;
+    async fn read_disk(&self, share: &SharePartition, lane: usize) -> UntilClosed {
         loop {
-            let (runs, confirmation) =
-                share.update(|state| (state.machine.archiving(DEAD_RECORDS_MAX), share.confirmation(state)));
-            if runs.is_empty() {
-                share.has_dead_records.notified().await;
-                continue;
-            }
-            confirmation.stored().await?;
-            let records = DeadRecords { group: share.group.clone(), source: share.source.clone(), runs: runs.clone() };
-            let outcome = self.dead_letters.write(records).await;
-            if let Ok(LetterOutcome::GivenUp(reason)) = outcome {
-                let records: i64 = runs.iter().map(|run| run.offsets.end - run.offsets.start).sum();
-                self.warn_of_loss(share, records.unsigned_abs(), format_args!("dead records get no letters: {reason}"));
-            }
-            let problem = outcome.clone().err();
-            share.update(|state| {
-                let offsets = runs.into_iter().map(|run| run.offsets);
-                match outcome {
-                    Ok(LetterOutcome::Written) => offsets.for_each(|run| state.machine.archive(run)),
-                    Ok(LetterOutcome::GivenUp(_)) => offsets.for_each(|run| state.machine.archive_without_letters(run)),
-                    // An operator may reset the group meanwhile. The leader learns of that only from a fenced write.
-                    Err(_) => state.machine.raise_version(),
-                }
-                state.wake_one();
-                state.dead_letter_error.clone_from(&problem);
-            });
-            failures = if problem.is_some() { failures.saturating_add(1) } else { 0 };
-            if let Some(problem) = problem {
-                if failures.is_power_of_two() {
-                    self.warn(share, "write its dead letters", problem);
-                }
-                sleep(DEAD_LETTER_BACKOFF.pause(failures - 1)).await;
-            }
-        }
-    }
-
-    async fn read_disk(&self, share: &SharePartition) -> UntilClosed {
-        loop {
-            share.wants_read.notified().await;
-            let Some(wanted) = share.update(|state| state.disk_read) else { continue };
+            share.wants_read[lane].notified().await;
+            let Some(wanted) = share.update(|state| state.disk_reads[lane]) else { continue };
             let source = share.source.clone();
             let found = self.blocking(move || wanted.run(&source, true)).await;
             share.update(|state| {
@@ -234,7 +226,7 @@ impl Driver {
                     Ok(_) => {}
                     Err(error) => state.read_error = Some(error),
                 }
-                state.disk_read = None;
+                state.disk_reads[lane] = None;
                 state.wake_one();
             });
         }
@@ -242,6 +234,7 @@ impl Driver {
 
     /// Expires locks, follows the group's configs, and unloads a share partition that is no longer needed.
     async fn tick(&self, share: &SharePartition) -> UntilClosed {
+        let mut refreshed_at = clock::now();
         loop {
             let (rules, now) = (self.rules(&self.quorum.image(), &share.group), clock::now());
             self.quorum.image().share_group(&share.group).ok_or(ShareError::Unloaded)?;
@@ -249,13 +242,17 @@ impl Driver {
             let next_expiry = share.update(|state| {
                 state.configure(&rules);
                 state.machine.expire(&rules, now);
+                if rules.is_ordered && now >= refreshed_at + LOCK_REFRESH && state.machine.unstored().len() < 1_000 {
+                    state.machine.touch_locks();
+                    refreshed_at = now;
+                }
                 share.follow_log(state)?;
                 state.wake_one();
                 let (idle, unfinished) = (now.saturating_duration_since(state.used_at), state.machine.unfinished());
                 if idle > READ_AHEAD_IDLE {
                     state.read_ahead.clear();
                 }
-                let is_done = unfinished.total() == unfinished.available && is_stored(state.machine.version());
+                let is_done = unfinished.held() + unfinished.deferred == 0 && is_stored(state.machine.version());
                 if idle > UNLOAD_IDLE && is_done { Err(ShareError::Unloaded) } else { Ok(state.machine.next_expiry()) }
             })?;
             let deleted = share.update(|state| std::mem::take(&mut state.deleted_unreported));

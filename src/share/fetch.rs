@@ -1,16 +1,14 @@
 //! Acquires records for one ShareFetch.
 
+use super::claim::Claim;
+use super::delivery::Delivery;
 use super::error::ShareError;
-use super::machine::Claim;
 use super::partition::{PartitionState, Phase, SharePartition};
-use super::read_ahead::Found;
-use super::types::{Acquired, Rules};
-use super::window::{Stretch, Window};
-use bytes::Bytes;
+use super::read_ahead::{Found, SCATTERED_READ_BYTES};
+use super::types::Rules;
 use highwater_ids::Offset;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::clock;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -18,8 +16,8 @@ use tokio::sync::Notify;
 
 /// The most reads from the page cache in one attempt. Its thread serves other clients, and it holds the lock.
 const READS_MAX: usize = 2;
-/// Smaller responses are copied, so that an unread one does not keep a whole window in memory.
-const COPIED_BYTES_MAX: usize = 64 << 10;
+/// The most bytes that one attempt reads besides those, for records that have waited for a retry or for their key.
+const SCATTERED_BYTES_MAX: usize = 2 << 20;
 
 static TICKETS: AtomicU64 = AtomicU64::new(0);
 
@@ -62,12 +60,14 @@ impl Fetch {
 }
 
 /// The state of a partition after an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
     /// It has no further records for this fetch now.
     Done,
-    /// Its state or its records are being read.
+    /// Its records are being read from the disk or the bucket.
     Reading,
+    /// Its state or the keys of its records are being read, which is soon done.
+    Loading,
     /// It has records, but must first renew its lease with the coordinator.
     AwaitsLease,
 }
@@ -76,33 +76,30 @@ pub enum Progress {
 pub struct PartitionFetch {
     share: Arc<SharePartition>,
     ticket: u64,
-    delivery: Delivery,
-}
-
-/// The batches and locks of one partition in a response. Both ascend.
-#[derive(Default)]
-struct Delivery {
-    /// Windows, and the bytes in each that are sent.
-    pieces: Vec<(Bytes, Range<usize>)>,
-    last_batch: Option<Offset>,
-    acquired: Vec<Acquired>,
+    /// `None` after [`PartitionFetch::finish`].
+    delivery: Option<Delivery>,
 }
 
 impl PartitionFetch {
     pub fn new(share: Arc<SharePartition>, fetch: &Fetch) -> PartitionFetch {
-        PartitionFetch { share, ticket: fetch.ticket, delivery: Delivery::default() }
+        let delivery = Some(Delivery::new(share.clone(), fetch.claim.member.clone()));
+        PartitionFetch { share, ticket: fetch.ticket, delivery }
     }
 
-    /// Acquires the records that are at hand, and queues the fetch for more.
-    pub fn attempt(&mut self, fetch: &mut Fetch, rules: &Rules) -> Result<Progress, ShareError> {
-        let (share, delivery) = (&*self.share, &mut self.delivery);
+    /// Acquires the records that are at hand, and queues the fetch for more. Unless it `may_acquire`, it only renews
+    /// the lease that it will need for that.
+    pub fn attempt(&mut self, fetch: &mut Fetch, rules: &Rules, may_acquire: bool) -> Result<Progress, ShareError> {
+        let (share, delivery) = (&*self.share, self.delivery.as_mut().filter(|_| may_acquire));
         share.update(|state| {
             state.used_at = clock::now();
             state.configure(rules);
             let progress = match state.phase {
                 Phase::Closed(ref reason) => return Err(reason.clone()),
-                Phase::Loading => Progress::Reading,
-                Phase::Serving => acquire(share, state, fetch, delivery)?,
+                Phase::Loading => Progress::Loading,
+                Phase::Serving => match (obstacle(share, state, fetch)?, delivery) {
+                    (None, Some(delivery)) => acquire(share, state, fetch, delivery)?,
+                    (obstacle, _) => obstacle.unwrap_or(Progress::Done),
+                },
             };
             if !fetch.is_full() {
                 state.waiters.insert(fetch.ticket, fetch.signal.clone());
@@ -112,17 +109,12 @@ impl PartitionFetch {
     }
 
     pub fn has_records(&self) -> bool {
-        !self.delivery.acquired.is_empty()
+        self.delivery.as_ref().is_some_and(|delivery| delivery.end().is_some())
     }
 
-    /// Returns whole batches, and the records in them that the member has locked.
-    pub fn finish(mut self) -> (Bytes, Vec<Acquired>) {
-        let Delivery { pieces, acquired, .. } = std::mem::take(&mut self.delivery);
-        let batches = match &pieces[..] {
-            [(window, sent)] if sent.len() > COPIED_BYTES_MAX => window.slice(sent.clone()),
-            _ => pieces.iter().map(|(window, sent)| &window[sent.clone()]).collect::<Vec<_>>().concat().into(),
-        };
-        (batches, acquired)
+    /// Leaves the partition's queue. Returns the acquired records, if there are any.
+    pub fn finish(mut self) -> Option<Delivery> {
+        self.delivery.take().filter(|delivery| delivery.end().is_some())
     }
 }
 
@@ -135,54 +127,82 @@ impl Drop for PartitionFetch {
     }
 }
 
+/// Returns the reason why the fetch can acquire nothing now, if there is one. Begins to renew an old lease.
+fn obstacle(share: &SharePartition, state: &mut PartitionState, fetch: &Fetch) -> Result<Option<Progress>, ShareError> {
+    share.follow_log(state)?;
+    if state.machine.unread_keys().is_some() {
+        return Ok(Some(Progress::Loading));
+    }
+    if !state.machine.has_work(state.readable_end, &state.rules) {
+        return Ok(Some(Progress::Done));
+    }
+    if !state.lease.is_some_and(|lease| lease.covers(fetch.began, state.used_at)) && !bugs::is(Bug::ConfirmBeforeStore)
+    {
+        state.machine.raise_version();
+        return Ok(Some(Progress::AwaitsLease));
+    }
+    Ok(None)
+}
+
 fn acquire(
     share: &SharePartition,
     state: &mut PartitionState,
     fetch: &mut Fetch,
     delivery: &mut Delivery,
 ) -> Result<Progress, ShareError> {
-    share.follow_log(state)?;
     let (rules, now) = (state.rules, state.used_at);
-    if !state.machine.has_work(state.readable_end, &rules) {
-        return Ok(Progress::Done);
-    }
-    if !state.lease.is_some_and(|lease| lease.covers(fetch.began, now)) && !bugs::is(Bug::ConfirmBeforeStore) {
-        state.machine.raise_version();
-        return Ok(Progress::AwaitsLease);
-    }
-    let (mut progress, mut reads) = (Progress::Done, 0);
-    let mut next = delivery.acquired.last().map_or(Offset::ZERO, |last| last.offsets.end);
+    let (mut progress, mut reads, mut scattered_bytes) = (Progress::Done, 0, 0);
+    let mut next = delivery.end().unwrap_or(Offset::ZERO);
     while !fetch.is_full() {
-        let Some(from) = state.machine.next_offset(next, &rules).filter(|from| *from < state.readable_end) else {
-            break;
-        };
+        let from = state.machine.next_offset(next, &fetch.claim, &rules);
+        let Some(from) = from.filter(|from| *from < state.readable_end) else { break };
         next = from;
-        let Some(window) = state.read_ahead.window_at(from) else {
+        let is_new = from == state.machine.end();
+        let is_keyed = is_new && rules.is_ordered;
+        let Some(window) = state.read_ahead.window_at(from, is_keyed) else {
+            if !is_new && rules.defers() {
+                // Records that have waited must not keep new ones from the fetch, however slow their reads are.
+                let has_budget = scattered_bytes < SCATTERED_BYTES_MAX;
+                let is_left_out = !has_budget && delivery.end().is_some();
+                match if is_left_out { Some(Progress::Done) } else { read(share, state, from, has_budget)? } {
+                    Some(ended) => (progress, next) = (ended, state.machine.end()),
+                    None => {
+                        let size = state.read_ahead.window_at(from, false).map_or(0, |window| window.size());
+                        scattered_bytes += size.max(SCATTERED_READ_BYTES);
+                    }
+                }
+                continue;
+            }
             reads += 1;
-            if reads > READS_MAX && !delivery.acquired.is_empty() {
+            if reads > READS_MAX && delivery.end().is_some() {
                 break;
             }
             let Some(ended) = read(share, state, from, reads <= READS_MAX)? else { continue };
-            progress = ended;
+            progress = progress.max(if is_keyed && ended == Progress::Reading { Progress::Loading } else { ended });
             break;
         };
         match window.stretch_from(from) {
             None => state.machine.skip(from..window.offsets.end),
             Some(stretch) if from < stretch.offsets.start => state.machine.skip(from..stretch.offsets.start),
             Some(stretch) => {
-                let bytes = if delivery.last_batch == Some(stretch.batch_offset) { 0 } else { stretch.batch.len() };
+                let bytes = delivery.bytes_for(stretch);
                 if bytes > 0 && fetch.bytes > 0 && fetch.bytes + bytes > fetch.bytes_max {
                     fetch.claim.fill();
-                } else if let Some(locked) =
-                    state.machine.acquire(from..stretch.offsets.end, &mut fetch.claim, &rules, now)
-                {
+                    break;
+                }
+                let locked = match is_keyed {
+                    true => state.machine.acquire_keyed(window.key_at(from), &mut fetch.claim, &rules, now),
+                    false => state.machine.acquire(from..stretch.offsets.end, &mut fetch.claim, &rules, now),
+                };
+                if let Some(locked) = locked {
                     fetch.bytes += bytes;
                     delivery.add(window, stretch, locked);
                 }
             }
         }
     }
-    state.read_ahead.trim(state.machine.next_offset(Offset::ZERO, &rules).unwrap_or(state.machine.end()));
+    let first_available = state.machine.runs().available_from(Offset::ZERO).next().map(|run| run.offsets.start);
+    state.read_ahead.trim(first_available.unwrap_or(state.machine.end()));
     Ok(progress)
 }
 
@@ -196,11 +216,11 @@ fn read(
     if let Some(error) = state.read_error.take() {
         return Err(error);
     }
-    if state.disk_read.is_some() {
+    let wanted = state.read_ahead.plan(from, from < state.machine.end(), share.leader_epoch, &state.rules);
+    let lane = usize::from(wanted.is_redelivery);
+    if state.disk_reads[lane].is_some() {
         return Ok(Some(Progress::Reading));
     }
-    let wanted =
-        state.read_ahead.plan(from, from < state.machine.end(), share.leader_epoch, state.rules.read_committed);
     let found = if may_read_here { wanted.run(&share.source, false)? } else { Found::OnDisk };
     Ok(match found {
         Found::Window(window) => {
@@ -208,31 +228,11 @@ fn read(
             None
         }
         Found::OnDisk => {
-            state.disk_read = Some(wanted);
-            share.wants_read.notify_one();
+            state.disk_reads[lane] = Some(wanted);
+            share.wants_read[lane].notify_one();
             Some(Progress::Reading)
         }
         Found::InBucket => Some(Progress::Reading),
         Found::Nothing => Some(Progress::Done),
     })
-}
-
-impl Delivery {
-    fn add(&mut self, window: &Window, stretch: &Stretch, locked: Acquired) {
-        if self.last_batch.replace(stretch.batch_offset) != Some(stretch.batch_offset) {
-            let is_same = |bytes: &Bytes| bytes.as_ptr_range() == window.bytes.as_ptr_range();
-            match self.pieces.last_mut() {
-                Some((bytes, sent)) if is_same(bytes) && sent.end == stretch.batch.start => {
-                    sent.end = stretch.batch.end
-                }
-                _ => self.pieces.push((window.bytes.clone(), stretch.batch.clone())),
-            }
-        }
-        match self.acquired.last_mut() {
-            Some(last) if (last.offsets.end, last.delivery_count) == (locked.offsets.start, locked.delivery_count) => {
-                last.offsets.end = locked.offsets.end;
-            }
-            _ => self.acquired.push(locked),
-        }
-    }
 }

@@ -1,11 +1,12 @@
 //! Golden scripts of one share partition. A script is a file in `golden/`. It gives each event, and after `->` its
-//! outcome. The log has no end, and batches of ten records.
+//! outcome. The log has no end, and batches of ten records. Its records have three keys in turn.
 //!
 //! | command | event |
 //! |---|---|
 //! | `fetch MEMBER COUNT [exactly]` | a fetch in the mode `batch_optimized`, or `record_limit` |
 //! | `ack MEMBER (KIND OFFSETS)…` | the acknowledgements of one request |
-//! | `close MEMBER`, `wait SECONDS` | the end of a session; time passes |
+//! | `close MEMBER`, `cut MEMBER`, `wait SECONDS` | the end of a session, or of its connection; time passes |
+//! | `revive OFFSET`, `counts` | a redrive uses a letter; shows the unfinished records |
 //! | `skip OFFSETS`, `truncate OFFSET` | offsets without a record; a log that lost its end |
 //! | `letters` | the dead letters that are due are written |
 //! | `stored`, `failover` | shows the stored state; a new leader loads it |
@@ -14,9 +15,10 @@
 //! `GOLDEN=write cargo test --lib golden` rewrites the scripts. Read the difference before you keep it.
 
 use super::acknowledgements::{Acknowledgement, Kind};
-use super::machine::{Claim, Machine};
-use super::stored::StoredState;
-use super::types::{Acquired, Rules};
+use super::claim::Claim;
+use super::machine::Machine;
+use super::stored::{Now, StoredState};
+use super::types::{Acquired, KeyHash, Rules};
 use highwater_ids::Offset;
 use highwater_platform::{clock, disk};
 use std::ops::Range;
@@ -31,16 +33,50 @@ pub(crate) const RULES: Rules = Rules {
     allows_renew: true,
     read_committed: false,
     has_dead_letter_topic: false,
+    backoff: Duration::ZERO,
+    backoff_max: Duration::from_secs(900),
+    is_ordered: false,
+    deferred_max: 100_000,
 };
 
+/// The records that a fetch of an ordered group may look at.
+const ORDERED_END: Offset = Offset(12);
+
+pub(crate) fn fetch(machine: &mut Machine, claim: Claim, rules: &Rules, now: Instant) -> Vec<Acquired> {
+    let end = if rules.is_ordered { ORDERED_END } else { Offset(i64::MAX) };
+    fetch_within(machine, claim, (rules, now), end, key_at)
+}
+
 /// Acquires batch after batch, as a fetch does.
-pub(crate) fn fetch(machine: &mut Machine, mut claim: Claim, rules: &Rules, now: Instant) -> Vec<Acquired> {
+pub(crate) fn fetch_within(
+    machine: &mut Machine,
+    mut claim: Claim,
+    (rules, now): (&Rules, Instant),
+    end: Offset,
+    key_at: impl Fn(Offset) -> Option<KeyHash>,
+) -> Vec<Acquired> {
     let (mut acquired, mut next) = (Vec::new(), Offset::ZERO);
-    while let Some(from) = machine.next_offset(next, rules).filter(|_| !claim.is_full()) {
-        acquired.extend(machine.acquire(from..Offset((from.0 / BATCH + 1) * BATCH), &mut claim, rules, now));
+    while let Some(from) = machine.next_offset(next, &claim, rules).filter(|from| !claim.is_full() && *from < end) {
+        acquired.extend(match rules.is_ordered && from == machine.end() {
+            true => machine.acquire_keyed(key_at(from), &mut claim, rules, now),
+            false => machine.acquire(from..Offset((from.0 / BATCH + 1) * BATCH).min(end), &mut claim, rules, now),
+        });
         next = from;
     }
     acquired
+}
+
+/// Reads the keys of the unfinished records, as the driver does.
+pub(crate) fn read_keys(machine: &mut Machine, key_at: impl Fn(Offset) -> Option<KeyHash>) {
+    let offsets = machine.runs().iter().flat_map(|run| run.offsets.start.0..run.offsets.end.0).map(Offset);
+    let keys: Vec<_> = offsets.filter_map(|offset| Some((offset, key_at(offset)?))).collect();
+    if let Some(token) = machine.unread_keys() {
+        machine.set_keys(token, &keys);
+    }
+}
+
+fn key_at(offset: Offset) -> Option<KeyHash> {
+    Some(KeyHash(offset.0.unsigned_abs() % 3))
 }
 
 struct World {
@@ -52,6 +88,9 @@ struct World {
 impl World {
     fn act(&mut self, line: &str) -> Vec<String> {
         let World { machine, rules, now } = self;
+        let both = Now { steady: *now, wall_ms: 1_000_000 };
+        machine.set_ordered(rules.is_ordered);
+        read_keys(machine, key_at);
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["fetch", member, count, ref mode @ ..] => {
                 let claim = Claim::new(member.into(), count.parse().unwrap(), matches!(mode, ["exactly"]));
@@ -69,29 +108,41 @@ impl World {
                     result.map_or_else(|error| format!("{error:?}"), |()| format!("start {}", machine.start())),
                 ];
             }
-            ["close", member] => machine.release_all(member, rules),
+            ["close", member] => machine.release_all(member, rules, *now),
+            ["cut", member] => machine.abandon(Some(member), rules, *now),
+            ["revive", offset] => {
+                let offset = offsets(offset).start;
+                return vec![format!("{:?}", machine.revive(offset, key_at(offset), rules))];
+            }
+            ["counts"] => return vec![format!("{:?}", machine.unfinished())],
             ["wait", seconds] => {
                 *now += Duration::from_secs(seconds.parse().unwrap());
                 machine.expire(rules, *now);
+                machine.end_backoffs(*now);
             }
             ["skip", range] => machine.skip(offsets(range)),
             ["truncate", end] => machine.truncate(Offset(end.parse().unwrap())),
             ["letters"] => {
                 let runs = machine.archiving(i64::MAX);
-                runs.iter().for_each(|run| machine.archive(run.offsets.clone()));
+                runs.iter().for_each(|run| machine.archive(run.offsets.clone(), true));
                 return runs.iter().map(|run| format!("{} {:?}", show(&run.offsets), run.cause)).collect();
             }
             ["stored"] => {
-                let StoredState { start, runs } = StoredState::of(machine);
-                let runs =
-                    runs.iter().map(|it| format!("{}-{} {:?} {}", it.first, it.last, it.state, it.delivery_count));
+                let StoredState { start, patch, .. } = StoredState::of(machine, both);
+                let runs = patch
+                    .runs
+                    .iter()
+                    .map(|it| format!("{}-{} {:?} {}", it.first, it.last, it.state, it.delivery_count));
                 return [format!("start {start}")].into_iter().chain(runs).collect();
             }
-            ["failover"] => *machine = StoredState::of(machine).restore(rules),
+            ["failover"] => *machine = StoredState::of(machine, both).restore(rules, both, 0),
             ["set", "attempts", limit] => rules.delivery_limit = limit.parse().unwrap(),
             ["set", "locks", limit] => rules.unfinished_max = limit.parse().unwrap(),
             ["set", "renew", flag] => rules.allows_renew = flag == "1",
             ["set", "letters", flag] => rules.has_dead_letter_topic = flag == "1",
+            ["set", "backoff", seconds] => rules.backoff = Duration::from_secs(seconds.parse().unwrap()),
+            ["set", "order", flag] => rules.is_ordered = flag == "1",
+            ["set", "deferred", limit] => rules.deferred_max = limit.parse().unwrap(),
             _ => panic!("unknown command: {line}"),
         }
         Vec::new()

@@ -1,4 +1,5 @@
-//! The records of share groups (KIP-932), on the leader of each partition. Members belong to `group/share/`.
+//! The records of share groups (KIP-932) and of schedule topics, on the leader of each partition. Members belong to
+//! `group/share/`.
 //!
 //! ```text
 //! ShareFetch ─→ manager ─→ fetch ─→ partition ─→ read_ahead: batches from the log ─→ machine: lock their records
@@ -10,34 +11,46 @@
 //! | file | job |
 //! |---|---|
 //! | `machine`, `runs`, `stored` | the state of each unfinished record, and its stored form; pure |
+//! | `claim`, `key_lines` | the records that one fetch may take; the records of each key, in an ordered group; pure |
 //! | `acknowledgements` | checks the ranges that a client sent; pure |
 //! | `sessions` | share sessions and their epochs; pure |
 //! | `partition` | a machine behind a lock, with its waiting fetches and its lease |
-//! | `fetch` | the part of one fetch that concerns one share partition |
+//! | `fetch`, `delivery` | the part of one fetch that concerns one share partition; its batches in the response |
 //! | `read_ahead`, `window` | batches in memory, and the offsets in them that have a record to deliver |
-//! | `driver` | the task of a share partition: loads and stores the state, expires locks, hands out dead letters |
+//! | `driver` | the task of a share partition: loads and stores the state, ends locks and back-offs, runs the next two |
 //! | `dead_letters/` | appends dead records to the dead-letter topic of their group |
+//! | `redrive` | makes dead records available again |
+//! | `schedule/` | delivers the records of schedule topics when they are due |
+//! | `transfer` | appends records to another partition exactly once, for those three |
+//! | `lookup` | reads single records of the log |
 //! | `state_client` | ReadShareGroupState and WriteShareGroupState |
 //! | `manager` | all share partitions and sessions of this broker |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
 pub mod acknowledgements;
+mod claim;
 pub mod dead_letters;
+pub mod delivery;
 mod driver;
 pub mod error;
 pub mod fetch;
 #[cfg(test)]
 mod golden;
+mod key_lines;
+mod lookup;
 mod machine;
 pub mod manager;
 #[cfg(test)]
 mod model;
 pub mod partition;
 mod read_ahead;
+mod redrive;
 mod runs;
+pub mod schedule;
 pub mod sessions;
 mod state_client;
 mod stored;
+mod transfer;
 pub mod types;
 mod window;

@@ -4,81 +4,60 @@
 //!            start                                     end
 //! ─ finished ─┼─ acquired ─ finished ─ available ─ ... ─┼─ never delivered ─→ offsets
 //!
-//! available ─→ acquired ─┬→ accepted ───────────────────────────────────→ finished
-//!     ↑                  ├→ rejected, or the last attempt failed ─→ archiving ─┘
-//!     └──────────────────┴─ released, or the lock expired
+//! blocked ─→ available ─→ acquired ─┬→ accepted ───────────────────────────────────────→ finished
+//!                ↑                  ├→ rejected, or the last attempt failed ─→ archiving ─┘
+//!                └──── deferred ←───┴─ released, or the lock expired
 //! ```
 //!
-//! Only unfinished records take memory, and only they count against the limit. So one slow record stalls nothing.
+//! Only unfinished records take memory, and only they count against the limits. So one slow record stalls nothing.
+//! `order` has the part for ordered groups, and `dead` that for dead records.
 
+pub(crate) mod dead;
+pub(crate) mod order;
+
+use self::order::Order;
 use super::acknowledgements::{Acknowledgement, Kind};
+use super::claim::Claim;
 use super::error::ShareError;
 use super::runs::{Run, Runs, State, Unfinished};
-use super::types::{Acquired, DeadRun, DeathCause, Rules, ShareTotals};
+use super::types::{Acquired, DeathCause, KeyHash, Rules, ShareTotals};
 use highwater_ids::Offset;
 use highwater_metadata::share_state::RUNS_MAX;
+use highwater_metadata::share_state::patch::ALL_OFFSETS;
+use highwater_proto::metadata::ShareExtras;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// The most unfinished records, even within one huge batch. Finished runs lie between them in the stored state.
-const UNFINISHED_MAX: i64 = (RUNS_MAX as i64 - 1) / 2;
-
-/// The records that one fetch may still acquire, in all its partitions.
-#[derive(Debug)]
-pub(crate) struct Claim {
-    member: Arc<str>,
-    records_left: i64,
-    /// If false, the fetch may exceed its limits up to the end of a batch.
-    is_exact: bool,
-    has_records: bool,
-    /// The delivery count of the failing records that the fetch has taken. It then takes no others.
-    failing_count: Option<i16>,
-}
-
-impl Claim {
-    pub(crate) fn new(member: Arc<str>, records_max: i64, is_exact: bool) -> Claim {
-        Claim { member, records_left: records_max, is_exact, has_records: false, failing_count: None }
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.records_left <= 0
-    }
-
-    /// Ends the fetch, although it has room for records.
-    pub(crate) fn fill(&mut self) {
-        self.records_left = 0;
-    }
-
-    /// Halves records that keep failing, and leaves their last attempt alone. So a record that kills its consumer does
-    /// not take its neighbours along.
-    fn limit_for(&mut self, run: &Run, rules: &Rules) {
-        let is_failing = run.delivery_count >= (rules.delivery_limit - rules.delivery_limit / 2).max(2);
-        let failing_count = is_failing.then_some(run.delivery_count);
-        if self.has_records && failing_count != self.failing_count {
-            self.fill();
-        } else if is_failing && !self.has_records {
-            let is_last = run.delivery_count >= rules.delivery_limit - 1;
-            self.records_left = self.records_left.min(if is_last { 1 } else { (run.records() / 2).max(1) });
-            (self.is_exact, self.failing_count) = (true, failing_count);
-        }
-    }
-}
+/// The most records that are held, even within one huge batch. In a group that defers nothing, it also bounds the
+/// unfinished records. Finished runs lie between them in the stored state.
+const HELD_MAX: i64 = (RUNS_MAX as i64 - 1) / 2;
+/// Nothing is acquired while this many changes wait for their write, so that the write fits into one batch.
+const UNSTORED_MAX: usize = 10_000;
+/// The most available runs that a fetch passes, to find records with the delivery count of those that it has.
+const PASSED_RUNS_MAX: usize = 64;
 
 /// Invariant: all runs lie below `end`. An offset below `end` that is in no run is finished.
 #[derive(Debug, Default)]
 pub(crate) struct Machine {
     runs: Runs,
     end: Offset,
+    order: Order,
     /// No lock expires before this time.
     next_expiry: Option<Instant>,
+    extras: ShareExtras,
+    /// Picks the jitter of each back-off.
+    seed: u64,
     version: u64,
+    /// The offsets whose stored form has changed since the last confirmed write, in the order of the changes.
+    unstored: Vec<Range<Offset>>,
     counts: ShareTotals,
 }
 
 impl Machine {
-    pub(crate) fn new(runs: Runs, end: Offset) -> Machine {
-        Machine { runs, end, ..Machine::default() }
+    pub(crate) fn new(runs: Runs, end: Offset, extras: ShareExtras, seed: u64) -> Machine {
+        let next_expiry = runs.held().filter_map(Run::locked_until).min();
+        Machine { runs, end, next_expiry, extras, seed, ..Machine::default() }
     }
 
     /// Returns the first offset that is not finished.
@@ -86,7 +65,7 @@ impl Machine {
         self.runs.iter().next().map_or(self.end, |run| run.offsets.start)
     }
 
-    /// Returns the offset from which on no record has been delivered.
+    /// Returns the offset from which on no record has been delivered or blocked.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }
@@ -103,13 +82,32 @@ impl Machine {
         self.next_expiry
     }
 
-    /// Returns a number that rises with each change that must be stored. Acquisitions are not stored.
+    pub(crate) fn extras(&self) -> &ShareExtras {
+        &self.extras
+    }
+
+    /// The change is stored together with all changes of records until the next write.
+    pub(crate) fn change_extras(&mut self) -> &mut ShareExtras {
+        self.raise_version();
+        &mut self.extras
+    }
+
+    /// Returns a number that rises with each change that must be stored. Only ordered groups store acquisitions.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
     pub(crate) fn raise_version(&mut self) {
         self.version += 1;
+    }
+
+    pub(crate) fn unstored(&self) -> &[Range<Offset>] {
+        &self.unstored
+    }
+
+    /// Notes that a write has stored the first `count` of [`Machine::unstored`].
+    pub(crate) fn confirm_stored(&mut self, count: usize) {
+        self.unstored.drain(..count);
     }
 
     /// Returns the counts since the last call.
@@ -119,20 +117,29 @@ impl Machine {
 
     /// Whether a fetch could acquire a record, if the log can be read up to `readable_end`.
     pub(crate) fn has_work(&self, readable_end: Offset, rules: &Rules) -> bool {
-        self.unfinished().available > 0 || (self.room(rules) > 0 && self.end < readable_end)
+        let has_new = self.room(rules) > 0 && self.end < readable_end;
+        self.may_deliver(rules) && (self.unfinished().available > 0 || has_new)
     }
 
-    /// Returns the first offset at or after `from` that a fetch may acquire. The log need not have it yet.
-    pub(crate) fn next_offset(&self, from: Offset, rules: &Rules) -> Option<Offset> {
-        let available = || self.runs.overlapping(from..self.end).find(|run| run.is_available());
-        match (self.unfinished().available > 0).then(available).flatten() {
+    /// Whether deferred and blocked records keep new ones out.
+    pub(crate) fn is_stalled(&self, readable_end: Offset, rules: &Rules) -> bool {
+        self.unfinished().deferred + self.unfinished().blocked >= rules.deferred_max && self.end < readable_end
+    }
+
+    /// Returns the first offset at or after `from` that the fetch may acquire. The log need not have it yet.
+    pub(crate) fn next_offset(&self, from: Offset, claim: &Claim, rules: &Rules) -> Option<Offset> {
+        // The retries after a back-off have mixed counts. Each count would otherwise end the fetch.
+        let is_admitted = |delivery_count| !rules.defers() || claim.admits(delivery_count, rules);
+        let mut available = self.runs.available_from(from).take(PASSED_RUNS_MAX);
+        match available.find(|run| is_admitted(run.delivery_count)) {
+            _ if !self.may_deliver(rules) => None,
             Some(run) => Some(run.offsets.start.max(from)),
-            None => (self.room(rules) > 0).then_some(self.end),
+            None => (self.room(rules) > 0 && is_admitted(0)).then_some(self.end),
         }
     }
 
     /// Locks records at the front of `offsets`, which begin at [`Machine::next_offset`] and lie in one batch. Returns
-    /// `None` only if the claim is full afterwards.
+    /// `None` only if the claim is full afterwards. An ordered group gets new records by [`Machine::acquire_keyed`].
     pub(crate) fn acquire(
         &mut self,
         offsets: Range<Offset>,
@@ -140,46 +147,49 @@ impl Machine {
         rules: &Rules,
         now: Instant,
     ) -> Option<Acquired> {
-        let again = self.runs.overlapping(offsets.start..offsets.start + 1).next().cloned();
-        let run = again.unwrap_or_else(|| {
+        let run = self.runs.at(offsets.start).cloned().unwrap_or_else(|| {
             assert_eq!(offsets.start, self.end, "new records are acquired in order");
-            let room = if claim.is_exact { self.room(rules) } else { UNFINISHED_MAX - self.unfinished().total() };
+            let room = if claim.is_exact() { self.room(rules) } else { HELD_MAX - self.counted(rules) };
             Run { offsets: self.end..self.end + room, state: State::Available, delivery_count: 0 }
         });
         assert!(run.is_available(), "a record is locked for one member at a time");
-        claim.limit_for(&run, rules);
-        if claim.is_full() {
-            return None;
-        }
-        let fitting = offsets.end.min(run.offsets.end) - offsets.start;
-        let count = if claim.is_exact { fitting.min(claim.records_left) } else { fitting };
+        let offered = (offsets.end.min(run.offsets.end) - offsets.start).min(HELD_MAX - self.unfinished().held());
+        let count = Some(claim.take(&run, offered, rules)).filter(|count| *count > 0)?;
         let offsets = offsets.start..offsets.start + count;
         let delivery_count = run.delivery_count.saturating_add(1);
         self.runs.take(offsets.clone(), Run::is_available);
         self.end = self.end.max(offsets.end);
-        let state = self.lock_for(claim.member.clone(), rules, now);
-        self.runs.insert(Run { offsets: offsets.clone(), state, delivery_count });
-        (claim.records_left, claim.has_records) = (claim.records_left - count, true);
+        self.lock(Run { offsets: offsets.clone(), delivery_count, ..run }, claim.member.clone(), rules, now);
         self.counts.acquired += count.unsigned_abs();
         self.counts.redelivered += if delivery_count > 1 { count.unsigned_abs() } else { 0 };
         Some(Acquired { offsets, delivery_count })
+    }
+
+    /// Takes back records that never reached their member, so that they lose no attempt.
+    pub(crate) fn withdraw(&mut self, member: &str, Acquired { offsets, delivery_count }: &Acquired) {
+        for run in
+            self.runs.take(offsets.clone(), |run| run.is_held_by(member) && run.delivery_count == *delivery_count)
+        {
+            self.touch(run.offsets.clone());
+            self.runs.insert(Run { state: State::Available, delivery_count: delivery_count - 1, ..run });
+        }
     }
 
     /// Finishes offsets that have no record to deliver. They begin at or below `end`. Locks among them stay, and so do
     /// records that wait for a dead letter.
     pub(crate) fn skip(&mut self, offsets: Range<Offset>) {
         assert!(offsets.start <= self.end, "the start passes only finished or deleted records");
-        if !self.runs.take(offsets.clone(), Run::is_available).is_empty() || offsets.end > self.end {
+        if self.drop_runs(offsets.clone(), Run::is_waiting) || offsets.end > self.end {
             self.end = self.end.max(offsets.end);
-            self.raise_version();
+            self.touch(offsets);
         }
     }
 
     /// Finishes the offsets below the log's start. Returns how many of them waited for a delivery.
     pub(crate) fn skip_deleted(&mut self, log_start: Offset) -> u64 {
-        let (available, end) = (self.unfinished().available, self.end);
+        let (waiting, end) = (self.unfinished().waiting(), self.end);
         self.skip(self.start()..log_start);
-        let count = (available - self.unfinished().available + (self.end - end)).unsigned_abs();
+        let count = (waiting - self.unfinished().waiting() + (self.end - end)).unsigned_abs();
         self.counts.deleted += count;
         count
     }
@@ -187,9 +197,9 @@ impl Machine {
     /// Forgets all offsets from `log_end` on, because the log lost them and new records will get them.
     pub(crate) fn truncate(&mut self, log_end: Offset) {
         if log_end < self.end {
-            self.runs.take(log_end..self.end, |_| true);
+            self.drop_runs(log_end..self.end, |_| true);
             self.end = log_end;
-            self.raise_version();
+            self.touch(log_end..ALL_OFFSETS.end);
         }
     }
 
@@ -205,13 +215,15 @@ impl Machine {
         for Acknowledgement { offsets, kind } in acknowledgements {
             for run in self.runs.take(offsets.clone(), |_| true) {
                 let count = run.records().unsigned_abs();
-                self.version += u64::from(*kind != Kind::Renew);
                 match kind {
-                    Kind::Gap => {}
-                    Kind::Accept => self.counts.accepted += count,
+                    Kind::Gap => self.finish(run.offsets),
+                    Kind::Accept => {
+                        self.counts.accepted += count;
+                        self.finish(run.offsets);
+                    }
                     Kind::Release => {
                         self.counts.released += count;
-                        self.put_back(run, rules);
+                        self.put_back(run, rules, now);
                     }
                     Kind::Reject => {
                         self.counts.rejected += count;
@@ -219,8 +231,7 @@ impl Machine {
                     }
                     Kind::Renew => {
                         self.counts.renewed += count;
-                        let state = self.lock_for(member.clone(), rules, now);
-                        self.runs.insert(Run { state, ..run });
+                        self.lock(run, member.clone(), rules, now);
                     }
                 }
             }
@@ -228,62 +239,62 @@ impl Machine {
         Ok(())
     }
 
-    /// Releases the records of a member whose session has ended.
-    pub(crate) fn release_all(&mut self, member: &str, rules: &Rules) {
-        self.counts.released += self.unlock(|run| run.is_held_by(member), rules);
+    /// Releases the records of a member that has closed its session.
+    pub(crate) fn release_all(&mut self, member: &str, rules: &Rules, now: Instant) {
+        self.counts.released += self.unlock(|run| run.is_held_by(member), rules, now);
     }
 
-    /// Releases the records of all members, because the group was empty.
-    pub(crate) fn release_everyone(&mut self, rules: &Rules) {
-        self.counts.released += self.unlock(|run| run.locked_until().is_some(), rules);
+    /// Releases the records of a member that is cut off, or those of all members. An ordered group keeps the locks,
+    /// because the member may still be at work.
+    pub(crate) fn abandon(&mut self, member: Option<&str>, rules: &Rules, now: Instant) {
+        let is_chosen = |run: &Run| run.locked_until().is_some() && member.is_none_or(|member| run.is_held_by(member));
+        if !self.is_ordered() {
+            self.counts.released += self.unlock(is_chosen, rules, now);
+        }
     }
 
     pub(crate) fn expire(&mut self, rules: &Rules, now: Instant) {
         if self.next_expiry.is_some_and(|expiry| expiry <= now) {
-            self.counts.expired += self.unlock(|run| run.locked_until().is_some_and(|until| until <= now), rules);
-            self.next_expiry = self.runs.iter().filter_map(Run::locked_until).min();
+            self.counts.expired += self.unlock(|run| run.locked_until().is_some_and(|until| until <= now), rules, now);
+            self.next_expiry = self.runs.held().filter_map(Run::locked_until).min();
         }
     }
 
-    /// Returns the first `records_max` records that wait for a dead letter.
-    pub(crate) fn archiving(&self, records_max: i64) -> Vec<DeadRun> {
-        let (mut found, mut left) = (Vec::new(), records_max.min(self.unfinished().archiving));
-        for run in self.runs.iter() {
-            if left == 0 {
-                break;
-            }
-            if let State::Archiving(cause) = run.state {
-                let (start, count) = (run.offsets.start, run.records().min(left));
-                found.push(DeadRun { offsets: start..start + count, delivery_count: run.delivery_count, cause });
-                left -= count;
-            }
-        }
-        found
-    }
-
-    /// Finishes records whose dead letters are written.
-    pub(crate) fn archive(&mut self, offsets: Range<Offset>) {
-        for run in self.runs.take(offsets, |run| matches!(run.state, State::Archiving(_))) {
-            self.counts.dead_letters += run.records().unsigned_abs();
-            self.raise_version();
+    /// Makes the records available whose wait is over. Their stored time then lies in the past, and needs no write.
+    pub(crate) fn end_backoffs(&mut self, now: Instant) {
+        while let Some((_, offsets)) = self.runs.next_due().filter(|(until, _)| *until <= now) {
+            self.runs.change(offsets, |_| true, &State::Available);
         }
     }
 
-    /// Finishes dead records that get no letter after all.
-    pub(crate) fn archive_without_letters(&mut self, offsets: Range<Offset>) {
-        let written = self.counts.dead_letters;
-        self.archive(offsets);
-        self.counts.dead_letters = written;
+    fn may_deliver(&self, rules: &Rules) -> bool {
+        let held_max = if rules.defers() { rules.unfinished_max.min(HELD_MAX) } else { HELD_MAX };
+        self.unfinished().held() < held_max && self.unstored.len() < UNSTORED_MAX && self.unread_keys().is_none()
     }
 
+    /// Counts the records that count against the limit of locks.
+    fn counted(&self, rules: &Rules) -> i64 {
+        self.unfinished().held() + if rules.defers() { 0 } else { self.unfinished().available }
+    }
+
+    /// Returns how many new records may be locked.
     fn room(&self, rules: &Rules) -> i64 {
-        rules.unfinished_max.min(UNFINISHED_MAX) - self.unfinished().total()
+        let has_too_many_waiting = self.unfinished().total() - self.counted(rules) >= rules.deferred_max;
+        if has_too_many_waiting { 0 } else { rules.unfinished_max.min(HELD_MAX) - self.counted(rules) }
     }
 
-    fn lock_for(&mut self, member: Arc<str>, rules: &Rules, now: Instant) -> State {
+    fn touch(&mut self, offsets: Range<Offset>) {
+        self.unstored.push(offsets);
+        self.raise_version();
+    }
+
+    fn lock(&mut self, run: Run, member: Arc<str>, rules: &Rules, now: Instant) {
         let until = now + rules.lock_duration;
         self.next_expiry = Some(self.next_expiry.map_or(until, |next| next.min(until)));
-        State::Acquired { member, until }
+        if self.is_ordered() {
+            self.touch(run.offsets.clone());
+        }
+        self.runs.insert(Run { state: State::Acquired { member, until }, ..run });
     }
 
     fn check(&self, member: &str, acknowledgement: &Acknowledgement, rules: &Rules) -> Result<(), ShareError> {
@@ -308,28 +319,38 @@ impl Machine {
     }
 
     /// Ends the chosen locks, and returns the number of their records.
-    fn unlock(&mut self, is_chosen: impl Fn(&Run) -> bool, rules: &Rules) -> u64 {
+    fn unlock(&mut self, is_chosen: impl Fn(&Run) -> bool, rules: &Rules, now: Instant) -> u64 {
         let mut count = 0;
-        for run in self.runs.take(self.start()..self.end, is_chosen) {
+        for run in Vec::from_iter(self.runs.held().filter(|run| is_chosen(run)).cloned()) {
             count += run.records().unsigned_abs();
-            self.put_back(run, rules);
-            self.raise_version();
+            self.runs.take(run.offsets.clone(), |_| true);
+            self.put_back(run, rules, now);
         }
         count
     }
 
-    fn put_back(&mut self, run: Run, rules: &Rules) {
+    fn put_back(&mut self, run: Run, rules: &Rules, now: Instant) {
         if run.delivery_count >= rules.delivery_limit {
             self.give_up(run, DeathCause::DeliveryLimit, rules);
-        } else {
+        } else if rules.backoff.is_zero() {
+            self.touch(run.offsets.clone());
             self.runs.insert(Run { state: State::Available, ..run });
+        } else {
+            self.counts.deferred += run.records().unsigned_abs();
+            for offset in (run.offsets.start.0..run.offsets.end.0).map(Offset) {
+                let state = State::Deferred { until: now + self.backoff(offset, run.delivery_count, rules) };
+                self.touch(offset..offset + 1);
+                self.runs.insert(Run { offsets: offset..offset + 1, state, delivery_count: run.delivery_count });
+            }
         }
     }
 
-    fn give_up(&mut self, run: Run, cause: DeathCause, rules: &Rules) {
-        self.counts.dead += run.records().unsigned_abs();
-        if rules.has_dead_letter_topic {
-            self.runs.insert(Run { state: State::Archiving(cause), ..run });
-        }
+    /// Doubles the wait with each delivery, and takes off up to half.
+    fn backoff(&self, offset: Offset, delivery_count: i16, rules: &Rules) -> Duration {
+        let doublings = u32::try_from(delivery_count - 1).unwrap_or(0);
+        let full = rules.backoff.saturating_mul(2u32.saturating_pow(doublings)).min(rules.longest_backoff());
+        let chance =
+            KeyHash::of([self.seed, offset.0.unsigned_abs(), doublings.into()].map(u64::to_le_bytes).as_flattened());
+        full - full / 2_048 * (chance.0 % 1_024) as u32
     }
 }

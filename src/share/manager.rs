@@ -1,17 +1,21 @@
 //! The share partitions and share sessions of this broker. A share partition is loaded by its first fetch, or when its
 //! group's coordinator asks for that.
 
+use super::dead_letters::writer::DeadLetterWriter;
 use super::driver::{DISK_READS_MAX, Driver};
 use super::error::{SessionError, ShareError};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
+use super::redrive::Redriver;
+use super::schedule::schedules::Schedules;
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
-use super::types::{DeadLetterSink, Rules, ShareStatistics, ShareTotals};
+use super::types::{Rules, ShareStatistics, ShareTotals};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::share::ShareDefaults;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
+use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::log_limit::LogLimit;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -26,7 +30,7 @@ pub struct ShareParts {
     pub config: Arc<NodeConfig>,
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
-    pub dead_letters: Arc<dyn DeadLetterSink>,
+    pub controller: Arc<dyn ControllerChannel>,
 }
 
 /// A handle that is cheap to clone.
@@ -37,6 +41,7 @@ type OfGroup = BTreeMap<TopicPartition, Arc<SharePartition>>;
 
 struct Manager {
     local_partitions: LocalPartitions,
+    schedules: Arc<Schedules>,
     driver: Driver,
     /// Runs the drivers, whichever thread loads a share partition.
     runtime: Handle,
@@ -47,21 +52,30 @@ struct Manager {
 }
 
 impl Shares {
-    pub fn start(ShareParts { config, quorum, local_partitions, dead_letters }: ShareParts) -> Shares {
+    pub fn start(ShareParts { config, quorum, local_partitions, controller }: ShareParts) -> Shares {
         let defaults = ShareDefaults::of(&config.kafka);
         let states = StateClient::new(Arc::new(Peers::of(quorum.clone())));
+        let peers = Arc::new(Peers::of(quorum.clone()));
+        let schedules = Schedules::new(config.clone(), quorum.clone(), local_partitions.clone(), peers.clone());
+        let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
+        let redriver = Redriver::new(config, peers);
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());
-        let driver = Driver { quorum, defaults, states, dead_letters, disk_reads, log_limit, loss_log_limit };
+        let driver = Driver { quorum, defaults, states, dead_letters, redriver, disk_reads, log_limit, loss_log_limit };
         Shares(Arc::new(Manager {
             local_partitions,
+            schedules,
             driver,
             runtime: Handle::current(),
             usage: Arc::default(),
             sessions,
             loaded: Mutex::default(),
         }))
+    }
+
+    pub fn schedules(&self) -> &Arc<Schedules> {
+        &self.0.schedules
     }
 
     pub fn rules(&self, image: &Image, group: &str) -> Rules {
@@ -97,14 +111,20 @@ impl Shares {
     /// Ends a session, and releases its member's records.
     pub fn close_session(&self, key: &SessionKey) -> Vec<Confirmation> {
         self.0.sessions.lock().close(key);
-        self.release_all(key)
+        self.release_all(key, false)
     }
 
     pub fn connection_closed(&self, connection: u64) {
         let closed = self.0.sessions.lock().close_connection(connection);
         for key in &closed {
-            self.release_all(key);
+            self.release_all(key, true);
         }
+    }
+
+    /// Whether the member of a session that this connection opened has locked records.
+    pub fn holds_records(&self, connection: u64) -> bool {
+        let keys = self.0.sessions.lock().of_connection(connection);
+        keys.iter().any(|key| self.partitions_of(Some(&key.group)).iter().any(|share| share.has_locks_of(&key.member)))
     }
 
     pub fn check_leader(&self, id: TopicPartition) -> Result<(), ShareError> {
@@ -184,8 +204,11 @@ impl Shares {
         Ok((source, epoch))
     }
 
-    fn release_all(&self, key: &SessionKey) -> Vec<Confirmation> {
-        self.partitions_of(Some(&*key.group)).iter().filter_map(|share| share.release_all(&key.member)).collect()
+    fn release_all(&self, key: &SessionKey, is_cut_off: bool) -> Vec<Confirmation> {
+        self.partitions_of(Some(&*key.group))
+            .iter()
+            .filter_map(|share| share.release_all(&key.member, is_cut_off))
+            .collect()
     }
 
     fn partitions_of(&self, group: Option<&str>) -> Vec<Arc<SharePartition>> {

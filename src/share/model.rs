@@ -1,10 +1,13 @@
-//! Compares the machine with a model that keeps each record by itself.
+//! Compares the machine with a model that keeps each record by itself. `jobs` has back-offs, keys and revivals.
+
+mod jobs;
 
 use super::acknowledgements::{Acknowledgement, Kind};
+use super::claim::Claim;
 use super::golden::{BATCH, RULES, fetch};
-use super::machine::{Claim, Machine};
+use super::machine::Machine;
 use super::runs::State;
-use super::stored::StoredState;
+use super::stored::{Now, StoredState};
 use super::types::Rules;
 use highwater_ids::Offset;
 use highwater_platform::clock;
@@ -157,7 +160,7 @@ impl Model {
                 self.acknowledge(machine, (holder + usize::from(is_stranger)) % 3, first, count, kinds);
             }
             Event::Close(member) => {
-                machine.release_all(MEMBERS[member], &self.rules);
+                machine.release_all(MEMBERS[member], &self.rules, self.now);
                 self.unlock(|holder, _| holder == member);
             }
             Event::Wait(seconds) => {
@@ -174,12 +177,12 @@ impl Model {
                 deleted.for_each(|record| *record = Record::Finished);
             }
             Event::Letters(count) => {
-                machine.archiving(count).into_iter().for_each(|run| machine.archive(run.offsets));
+                machine.archiving(count).into_iter().for_each(|run| machine.archive(run.offsets, true));
                 let dead = self.records.iter_mut().filter(|it| matches!(it, Record::Archiving(_)));
                 dead.take(count as usize).for_each(|record| *record = Record::Finished);
             }
             Event::Failover => {
-                *machine = StoredState::of(machine).restore(&self.rules);
+                *machine = StoredState::of(machine, Now::read()).restore(&self.rules, Now::read(), 0);
                 for record in &mut self.records {
                     if let Record::Acquired(attempt, ..) = *record {
                         *record = Record::Available(attempt - 1);
@@ -202,6 +205,7 @@ fn records_of(machine: &Machine) -> Vec<Record> {
                 Record::Acquired(run.delivery_count, MEMBERS.iter().position(|it| **it == **member).unwrap(), *until)
             }
             State::Archiving(_) => Record::Archiving(run.delivery_count),
+            State::Deferred { .. } | State::Blocked => panic!("these rules defer nothing"),
         });
     }
     records
@@ -218,13 +222,13 @@ proptest! {
         let rules = Rules { delivery_limit, unfinished_max, has_dead_letter_topic, ..RULES };
         let (mut machine, mut model) = (Machine::default(), Model { records: Vec::new(), rules, now: clock::now() });
         for event in &events {
-            let (version, stored) = (machine.version(), StoredState::of(&machine));
+            let (version, stored) = (machine.version(), StoredState::of(&machine, Now::read()));
             model.act(&mut machine, event);
             prop_assert_eq!(&records_of(&machine), &model.records, "after {:?}", event);
             prop_assert_eq!(machine.start(), Offset(model.start() as i64));
             prop_assert_eq!(machine.unfinished().total(), model.unfinished().len() as i64);
-            let now_stored = StoredState::of(&machine);
-            prop_assert!(now_stored.runs.len() <= 2 * model.unfinished().len());
+            let now_stored = StoredState::of(&machine, Now::read());
+            prop_assert!(now_stored.patch.runs.len() <= 2 * model.unfinished().len());
             prop_assert!(machine.version() > version || now_stored == stored, "{:?} would not be stored", event);
         }
     }

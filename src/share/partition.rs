@@ -7,10 +7,11 @@ use super::acknowledgements::Acknowledgement;
 use super::error::ShareError;
 use super::machine::Machine;
 use super::read_ahead::{ReadAhead, WantedRead};
-use super::types::{Rules, ShareStatistics, ShareTotals};
+use super::types::{Holdup, Rules, ShareStatistics, ShareTotals};
 use highwater_ids::*;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::clock;
+use highwater_proto::metadata::RedriveJob;
 use highwater_replica::partition::Partition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -42,7 +43,10 @@ pub struct SharePartition {
     /// The signals for the driver.
     pub(super) changed: Notify,
     pub(super) has_dead_records: Notify,
-    pub(super) wants_read: Notify,
+    pub(super) has_deferred_records: Notify,
+    pub(super) has_job: Notify,
+    pub(super) wants_keys: Notify,
+    pub(super) wants_read: [Notify; 2],
     usage: Arc<BrokerUsage>,
 }
 
@@ -51,9 +55,9 @@ pub(super) struct PartitionState {
     pub machine: Machine,
     pub rules: Rules,
     pub read_ahead: ReadAhead,
-    /// The read that the driver is to run, or is running.
-    pub disk_read: Option<WantedRead>,
-    /// The failure of that read, until a fetch has reported it.
+    /// The reads that the driver is to run, or is running: one for new records, and one for redeliveries.
+    pub disk_reads: [Option<WantedRead>; 2],
+    /// The failure of such a read, until a fetch has reported it.
     pub read_error: Option<ShareError>,
     /// The high watermark, or the last stable offset under `read_committed`.
     pub readable_end: Offset,
@@ -65,6 +69,9 @@ pub(super) struct PartitionState {
     pub dead_letter_error: Option<String>,
     /// Unfinished offsets that were deleted from the log, until the driver has logged them.
     pub deleted_unreported: u64,
+    pub holdup: Holdup,
+    /// The last redrive, as the coordinator has last told it.
+    pub job: Option<RedriveJob>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -120,7 +127,7 @@ impl SharePartition {
             machine: Machine::default(),
             rules,
             read_ahead: ReadAhead::new(usage.kept_bytes.clone()),
-            disk_read: None,
+            disk_reads: [None; 2],
             read_error: None,
             readable_end: Offset::ZERO,
             lease: None,
@@ -129,6 +136,8 @@ impl SharePartition {
             counts: ShareTotals::default(),
             dead_letter_error: None,
             deleted_unreported: 0,
+            holdup: Holdup::default(),
+            job: None,
         };
         SharePartition {
             group,
@@ -139,7 +148,10 @@ impl SharePartition {
             stored: watch::Sender::new(Ok(0)),
             changed: Notify::new(),
             has_dead_records: Notify::new(),
-            wants_read: Notify::new(),
+            has_deferred_records: Notify::new(),
+            has_job: Notify::new(),
+            wants_keys: Notify::new(),
+            wants_read: Default::default(),
             usage,
         }
     }
@@ -165,11 +177,14 @@ impl SharePartition {
         })
     }
 
-    /// Releases a member's records. Returns `None` if it held none.
-    pub(super) fn release_all(&self, member: &str) -> Option<Confirmation> {
+    /// Releases the records of a member that has closed its session, or is cut off. Returns `None` if none changed.
+    pub(super) fn release_all(&self, member: &str, is_cut_off: bool) -> Option<Confirmation> {
         self.update(|state| {
             let before = state.machine.version();
-            state.machine.release_all(member, &state.rules);
+            match is_cut_off {
+                true => state.machine.abandon(Some(member), &state.rules, clock::now()),
+                false => state.machine.release_all(member, &state.rules, clock::now()),
+            }
             (state.machine.version() > before).then(|| {
                 state.wake_one();
                 self.confirmation(state)
@@ -177,16 +192,26 @@ impl SharePartition {
         })
     }
 
+    pub(super) fn has_locks_of(&self, member: &str) -> bool {
+        self.state.lock().machine.runs().held().any(|run| run.is_held_by(member))
+    }
+
+    /// Has the state written, because the response tells of a new or cancelled redrive.
+    pub fn ask_for_news(&self) {
+        self.update(|state| state.machine.raise_version());
+    }
+
     pub(super) fn confirmation(&self, state: &PartitionState) -> Confirmation {
         Confirmation { stored: self.stored.subscribe(), version: state.machine.version() }
     }
 
-    /// Releases all locks and refuses further requests, but lets the driver store that. Returns `None`, and closes the
+    /// Gives up all locks and refuses further requests, but lets the driver store that. Returns `None`, and closes the
     /// share partition at once, if it was not serving.
     pub(super) fn retire(&self) -> Option<Confirmation> {
         let last_write = self.update(|state| {
             (state.phase == Phase::Serving).then(|| {
-                state.machine.release_everyone(&state.rules);
+                state.machine.abandon(None, &state.rules, clock::now());
+                state.machine.touch_locks();
                 state.phase = Phase::Closed(ShareError::Unloaded);
                 self.confirmation(state)
             })
@@ -234,7 +259,7 @@ impl SharePartition {
         let state = Some(self.state.lock()).filter(|state| state.phase == Phase::Serving)?;
         let (start, unfinished) = (state.machine.start(), state.machine.unfinished());
         let new = (state.readable_end - state.machine.end()).max(0);
-        let retrying = state.machine.runs().iter().filter(|run| run.is_available() && run.delivery_count > 0);
+        let retrying = state.machine.runs().available_from(start).filter(|run| run.delivery_count > 0);
         let retrying: i64 = retrying.map(|run| run.records()).sum();
         Some(ShareStatistics {
             group: self.group.clone(),
@@ -246,6 +271,11 @@ impl SharePartition {
             retrying: retrying.unsigned_abs(),
             locked: unfinished.acquired.unsigned_abs(),
             archiving: unfinished.archiving.unsigned_abs(),
+            deferred: unfinished.deferred.unsigned_abs(),
+            blocked: unfinished.blocked.unsigned_abs(),
+            next_retry_in: state.machine.runs().next_due().map(|(at, _)| at.saturating_duration_since(clock::now())),
+            is_stalled: state.machine.is_stalled(state.readable_end, &state.rules),
+            holdup: state.holdup,
             accepted: state.counts.accepted,
             redelivered: state.counts.redelivered,
             dead: state.counts.dead,
@@ -260,10 +290,17 @@ impl SharePartition {
         let before = state.machine.version();
         let result = change(&mut state);
         let (is_changed, counts) = (state.machine.version() != before, state.machine.take_counts());
+        let wants_keys = is_changed && state.machine.unread_keys().is_some();
         state.counts += counts;
         drop(state);
         if is_changed {
             self.changed.notify_one();
+        }
+        if wants_keys {
+            self.wants_keys.notify_one();
+        }
+        if counts.deferred > 0 {
+            self.has_deferred_records.notify_one();
         }
         if counts.dead > 0 {
             self.has_dead_records.notify_one();
@@ -281,6 +318,7 @@ impl PartitionState {
             self.read_ahead.clear();
         }
         self.rules = *rules;
+        self.machine.set_ordered(rules.is_ordered);
     }
 
     /// Wakes the oldest waiting fetch, if it could acquire a record.

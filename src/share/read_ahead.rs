@@ -1,6 +1,8 @@
 //! Keeps the next batches of a share partition in memory, so that many small fetches share one read of the log.
 
 use super::error::ShareError;
+use super::lookup::intact_batches;
+use super::types::Rules;
 use super::window::Window;
 use highwater_ids::*;
 use highwater_log::partition::reader::Remaining;
@@ -14,13 +16,17 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 const READ_BYTES: usize = 1 << 20;
 /// The bytes of a read for a redelivery, and of every read while memory is short.
 const SMALL_READ_BYTES: usize = 128 << 10;
+/// The bytes of a read for a record that has waited. Its neighbours are seldom due at the same time.
+pub(crate) const SCATTERED_READ_BYTES: usize = 32 << 10;
 /// The bytes in all windows of a broker above which a fetch leaves none behind.
 const KEPT_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedRead {
     pub request: ReadRequest,
-    is_redelivery: bool,
+    pub is_redelivery: bool,
+    /// The read is for new records of an ordered group, and needs a thread that may block.
+    pub needs_keys: bool,
 }
 
 pub(crate) enum Found {
@@ -35,13 +41,24 @@ pub(crate) enum Found {
 impl WantedRead {
     /// Reads the log. If it `may_block`, it waits for the disk or the bucket, and decompresses compacted batches.
     pub(crate) fn run(&self, source: &Partition, may_block: bool) -> Result<Found, ShareError> {
+        if self.needs_keys && !may_block {
+            return Ok(Found::OnDisk);
+        }
         let read = if may_block {
             source.read(&self.request)
         } else {
             source.fetch(&self.request, None).map(|(outcome, _)| outcome)
         };
-        let chunk = match read {
-            Ok(outcome) => outcome.chunk,
+        // Only clients check CRCs otherwise, but a damaged key would put its record out of order.
+        let checked = read.map(|outcome| outcome.chunk).and_then(|mut chunk| {
+            if self.needs_keys {
+                let intact = intact_batches(source, &chunk, self.request.offset)?;
+                chunk.bytes.truncate(intact.last().map_or(0, |last| last.position + last.size));
+            }
+            Ok(chunk)
+        });
+        let chunk = match checked {
+            Ok(chunk) => chunk,
             // The log start has moved, and the next attempt follows it.
             Err(PartitionError::OutOfRange { .. } | PartitionError::OffsetNotAvailable) => return Ok(Found::Nothing),
             Err(error @ (PartitionError::Storage(_) | PartitionError::Damaged { .. })) => {
@@ -50,6 +67,7 @@ impl WantedRead {
             Err(_) => return Err(ShareError::NotLeader),
         };
         let window = Window::new(self.request.offset, &chunk, may_block)
+            .and_then(|window| if self.needs_keys { window.map(Window::with_keys).transpose() } else { Ok(window) })
             .map_err(|error| ShareError::Unreadable(format!("a batch in the log cannot be read: {error}")))?;
         Ok(match window {
             Some(window) => Found::Window(window),
@@ -72,27 +90,21 @@ impl ReadAhead {
         ReadAhead { windows: [None, None], kept_bytes }
     }
 
-    pub(crate) fn window_at(&self, offset: Offset) -> Option<&Window> {
-        self.windows.iter().flatten().find(|window| window.offsets.contains(&offset))
+    pub(crate) fn window_at(&self, offset: Offset, needs_keys: bool) -> Option<&Window> {
+        self.windows
+            .iter()
+            .flatten()
+            .find(|window| window.offsets.contains(&offset) && (window.has_keys() || !needs_keys))
     }
 
-    pub(crate) fn plan(
-        &self,
-        offset: Offset,
-        is_redelivery: bool,
-        epoch: LeaderEpoch,
-        read_committed: bool,
-    ) -> WantedRead {
-        let request = ReadRequest {
-            offset,
-            max_bytes: if is_redelivery || self.is_memory_short() { SMALL_READ_BYTES } else { READ_BYTES },
-            at_least_one: true,
-            current_leader_epoch: epoch,
-            read_committed,
-            any_replica: false,
-            follower: None,
+    pub(crate) fn plan(&self, offset: Offset, is_redelivery: bool, epoch: LeaderEpoch, rules: &Rules) -> WantedRead {
+        let max_bytes = match is_redelivery {
+            true if rules.defers() => SCATTERED_READ_BYTES,
+            false if !self.is_memory_short() => READ_BYTES,
+            _ => SMALL_READ_BYTES,
         };
-        WantedRead { request, is_redelivery }
+        let request = ReadRequest { read_committed: rules.read_committed, ..ReadRequest::at(offset, max_bytes, epoch) };
+        WantedRead { request, is_redelivery, needs_keys: rules.is_ordered && !is_redelivery }
     }
 
     pub(crate) fn keep(&mut self, read: &WantedRead, window: Window) {
@@ -118,10 +130,10 @@ impl ReadAhead {
 
     fn replace(&mut self, place: usize, window: Option<Window>) {
         if let Some(new) = &window {
-            self.kept_bytes.fetch_add(new.bytes.len(), Relaxed);
+            self.kept_bytes.fetch_add(new.size(), Relaxed);
         }
         if let Some(old) = std::mem::replace(&mut self.windows[place], window) {
-            self.kept_bytes.fetch_sub(old.bytes.len(), Relaxed);
+            self.kept_bytes.fetch_sub(old.size(), Relaxed);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::types::DeathCause;
 use highwater_ids::Offset;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,6 +16,12 @@ pub(crate) enum State {
     },
     /// The records wait for their dead letters.
     Archiving(DeathCause),
+    /// The records wait for their retry.
+    Deferred {
+        until: Instant,
+    },
+    /// The records wait for earlier records of their keys.
+    Blocked,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,15 +40,17 @@ impl Run {
         self.state == State::Available
     }
 
+    /// Whether the records wait for a delivery, now or later.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Available | State::Deferred { .. } | State::Blocked)
+    }
+
     pub(crate) fn is_held_by(&self, holder: &str) -> bool {
         matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
     }
 
     pub(crate) fn locked_until(&self) -> Option<Instant> {
-        match self.state {
-            State::Acquired { until, .. } => Some(until),
-            State::Available | State::Archiving(_) => None,
-        }
+        if let State::Acquired { until, .. } = self.state { Some(until) } else { None }
     }
 }
 
@@ -52,11 +60,22 @@ pub(crate) struct Unfinished {
     pub available: i64,
     pub acquired: i64,
     pub archiving: i64,
+    pub deferred: i64,
+    pub blocked: i64,
 }
 
 impl Unfinished {
     pub(crate) fn total(&self) -> i64 {
-        self.available + self.acquired + self.archiving
+        self.held() + self.waiting()
+    }
+
+    /// Counts the records that a member or a dead letter has to finish.
+    pub(crate) fn held(&self) -> i64 {
+        self.acquired + self.archiving
+    }
+
+    pub(crate) fn waiting(&self) -> i64 {
+        self.available + self.deferred + self.blocked
     }
 
     fn of(&mut self, state: &State) -> &mut i64 {
@@ -64,14 +83,20 @@ impl Unfinished {
             State::Available => &mut self.available,
             State::Acquired { .. } => &mut self.acquired,
             State::Archiving(_) => &mut self.archiving,
+            State::Deferred { .. } => &mut self.deferred,
+            State::Blocked => &mut self.blocked,
         }
     }
 }
 
-/// Invariants: runs are not empty and do not overlap; `counts` is their sum.
+/// Invariants: runs are not empty and do not overlap; `counts` is their sum; the three sets hold the starts of the runs
+/// in those states, so that no fetch has to pass 100,000 deferred runs.
 #[derive(Debug, Default)]
 pub(crate) struct Runs {
     by_start: BTreeMap<Offset, Run>,
+    available: BTreeSet<Offset>,
+    held: BTreeSet<Offset>,
+    deferred: BTreeSet<(Instant, Offset)>,
     counts: Unfinished,
 }
 
@@ -80,30 +105,53 @@ impl Runs {
         self.counts
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.by_start.len()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Run> {
         self.by_start.values()
+    }
+
+    pub(crate) fn at(&self, offset: Offset) -> Option<&Run> {
+        self.by_start.range(..=offset).next_back().map(|(_, run)| run).filter(|run| run.offsets.end > offset)
     }
 
     /// Returns the whole runs that have an offset in `offsets`.
     pub(crate) fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Run> {
         let Range { start, end } = offsets;
-        let first = self.by_start.range(..=start).next_back().filter(|(_, run)| run.offsets.end > start);
-        let from = first.map_or(start, |(from, _)| *from);
+        let from = self.at(start).map_or(start, |run| run.offsets.start);
         self.by_start.range(from..).map(|(_, run)| run).take_while(move |run| start < end && run.offsets.start < end)
     }
 
-    /// Adds a run whose offsets are in no other. Only records that one fetch acquired are joined, so that the halves of
-    /// a failing run stay apart.
+    /// Returns the available runs that have an offset at or after `from`.
+    pub(crate) fn available_from(&self, from: Offset) -> impl Iterator<Item = &Run> {
+        let first = self.available.range(..=from).next_back().unwrap_or(&from);
+        self.available.range(first..).map(|start| &self.by_start[start]).filter(move |run| run.offsets.end > from)
+    }
+
+    /// Returns the acquired and the archiving runs.
+    pub(crate) fn held(&self) -> impl Iterator<Item = &Run> {
+        self.held.iter().map(|start| &self.by_start[start])
+    }
+
+    /// Returns the deferred run whose wait ends first, and that time.
+    pub(crate) fn next_due(&self) -> Option<(Instant, Range<Offset>)> {
+        self.deferred.first().map(|(until, start)| (*until, self.by_start[start].offsets.clone()))
+    }
+
+    /// Adds a run whose offsets are in no other. Only blocked records, and those that one fetch acquired, are joined.
+    /// So the halves of a failing run stay apart.
     pub(crate) fn insert(&mut self, run: Run) {
-        *self.counts.of(&run.state) += run.records();
         if let Some((_, before)) = self.by_start.range_mut(..run.offsets.start).next_back()
             && before.offsets.end == run.offsets.start
-            && run.locked_until().is_some()
+            && matches!(run.state, State::Acquired { .. } | State::Blocked)
             && (&before.state, before.delivery_count) == (&run.state, run.delivery_count)
         {
+            *self.counts.of(&run.state) += run.records();
             before.offsets.end = run.offsets.end;
         } else {
-            self.by_start.insert(run.offsets.start, run);
+            self.put(run);
         }
     }
 
@@ -111,16 +159,46 @@ impl Runs {
     pub(crate) fn take(&mut self, offsets: Range<Offset>, is_wanted: impl Fn(&Run) -> bool) -> Vec<Run> {
         let mut taken: Vec<Run> = self.overlapping(offsets.clone()).filter(|run| is_wanted(run)).cloned().collect();
         for run in &mut taken {
+            self.remove(run);
             let whole = run.offsets.clone();
             run.offsets = whole.start.max(offsets.start)..whole.end.min(offsets.end);
-            self.by_start.remove(&whole.start);
             for rest in [whole.start..run.offsets.start, run.offsets.end..whole.end] {
                 if !rest.is_empty() {
-                    self.by_start.insert(rest.start, Run { offsets: rest, ..run.clone() });
+                    self.put(Run { offsets: rest, ..run.clone() });
                 }
             }
-            *self.counts.of(&run.state) -= run.records();
         }
         taken
+    }
+
+    /// Gives the records within `offsets` that `is_wanted` chooses another state.
+    pub(crate) fn change(&mut self, offsets: Range<Offset>, is_wanted: impl Fn(&Run) -> bool, state: &State) {
+        for run in self.take(offsets, is_wanted) {
+            self.insert(Run { state: state.clone(), ..run });
+        }
+    }
+
+    fn put(&mut self, run: Run) {
+        let start = run.offsets.start;
+        *self.counts.of(&run.state) += run.records();
+        match run.state {
+            State::Available => self.available.insert(start),
+            State::Acquired { .. } | State::Archiving(_) => self.held.insert(start),
+            State::Deferred { until } => self.deferred.insert((until, start)),
+            State::Blocked => true,
+        };
+        self.by_start.insert(start, run);
+    }
+
+    fn remove(&mut self, run: &Run) {
+        let start = run.offsets.start;
+        *self.counts.of(&run.state) -= run.records();
+        match run.state {
+            State::Available => self.available.remove(&start),
+            State::Acquired { .. } | State::Archiving(_) => self.held.remove(&start),
+            State::Deferred { until } => self.deferred.remove(&(until, start)),
+            State::Blocked => true,
+        };
+        self.by_start.remove(&start);
     }
 }

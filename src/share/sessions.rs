@@ -108,10 +108,14 @@ impl Sessions {
         }
     }
 
+    pub(crate) fn of_connection(&self, connection: u64) -> Vec<SessionKey> {
+        let opened = self.sessions.iter().filter(|(_, session)| session.connection == connection);
+        opened.map(|(key, _)| key.clone()).collect()
+    }
+
     /// Closes the sessions that a connection opened, and returns their keys.
     pub(crate) fn close_connection(&mut self, connection: u64) -> Vec<SessionKey> {
-        let opened = self.sessions.iter().filter(|(_, session)| session.connection == connection);
-        let keys: Vec<SessionKey> = opened.map(|(key, _)| key.clone()).collect();
+        let keys = self.of_connection(connection);
         for key in &keys {
             self.close(key);
         }

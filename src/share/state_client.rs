@@ -10,12 +10,15 @@ use highwater_client::batcher::{Batcher, Question};
 use highwater_client::inter_broker::{PeerError, Peers};
 use highwater_client::messages::text;
 use highwater_ids::*;
-use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
+use highwater_metadata::share_state::patch::Patch;
+use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, STATE_TAG, StoredRun};
+use highwater_proto::metadata::{RedriveJob, ShareExtras, ShareState};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::read_share_group_state_request::{self as read, ReadStateData};
 use kafka_protocol::messages::read_share_group_state_response::PartitionResult;
 use kafka_protocol::messages::write_share_group_state_request::{self as write, WriteStateData};
 use kafka_protocol::messages::{ReadShareGroupStateRequest, WriteShareGroupStateRequest};
+use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,7 +36,16 @@ pub(crate) struct StateWrite {
     pub state_epoch: i32,
     /// Rises with each attempt, so that the coordinator can refuse a late copy.
     pub sequence: u64,
+    /// The last write that the coordinator has confirmed. Changes build on it.
+    pub base_sequence: u64,
     pub state: StoredState,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct StateRead {
+    pub state_epoch: i32,
+    pub state: StoredState,
+    pub job: Option<RedriveJob>,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -42,6 +54,8 @@ pub(crate) enum StateError {
     Unreachable,
     #[error("the coordinator responded with {0:?}")]
     Refused(Code),
+    #[error("the coordinator's response is malformed")]
+    Malformed,
     /// Another attempt cannot succeed.
     #[error(transparent)]
     Fenced(ShareError),
@@ -59,11 +73,12 @@ impl StateClient {
     }
 
     /// Returns a new state epoch and the state. The read fences all earlier leaders and writes.
-    pub(crate) async fn read(&self, key: StateKey, is_retry: bool) -> Result<(i32, StoredState), StateError> {
+    pub(crate) async fn read(&self, key: StateKey, is_retry: bool) -> Result<StateRead, StateError> {
         self.ask(&self.reads, &key.group.clone(), is_retry, key).await
     }
 
-    pub(crate) async fn write(&self, write: StateWrite, is_retry: bool) -> Result<(), StateError> {
+    /// Returns the partition's last redrive.
+    pub(crate) async fn write(&self, write: StateWrite, is_retry: bool) -> Result<Option<RedriveJob>, StateError> {
         self.ask(&self.writes, &write.key.group.clone(), is_retry, write).await
     }
 
@@ -80,7 +95,7 @@ impl StateClient {
 }
 
 impl Question for StateKey {
-    type Answer = Result<(i32, StoredState), StateError>;
+    type Answer = Result<StateRead, StateError>;
 
     fn bytes(&self) -> usize {
         // The response is the larger message. This keeps the partitions of one request near a hundred.
@@ -112,10 +127,10 @@ impl Question for StateKey {
 }
 
 impl Question for StateWrite {
-    type Answer = Result<(), StateError>;
+    type Answer = Result<Option<RedriveJob>, StateError>;
 
     fn bytes(&self) -> usize {
-        64 + self.key.group.len() + 20 * self.state.runs.len()
+        64 + self.key.group.len() + 20 * self.state.patch.runs.len()
     }
 
     async fn send(peers: &Peers, broker: BrokerId, writes: Vec<StateWrite>) -> Result<Vec<Self::Answer>, PeerError> {
@@ -131,7 +146,8 @@ impl Question for StateWrite {
             for topic in response?.results {
                 for row in &topic.partitions {
                     let partition = TopicPartition::new(TopicId(topic.topic_id), row.partition);
-                    answers.insert((group, partition), check(row.error_code));
+                    let tagged = check(row.error_code).and_then(|()| tagged_state(&row.unknown_tagged_fields));
+                    answers.insert((group, partition), tagged.map(|state| state.and_then(|state| state.job)));
                 }
             }
         }
@@ -141,7 +157,8 @@ impl Question for StateWrite {
 }
 
 fn encode(write: &StateWrite) -> WriteStateData {
-    let batches = write.state.runs.iter().map(|run| {
+    let StoredState { start, patch, extras } = &write.state;
+    let batches = patch.runs.iter().map(|run| {
         write::StateBatch::default()
             .with_first_offset(run.first.0)
             .with_last_offset(run.last.0)
@@ -152,13 +169,18 @@ fn encode(write: &StateWrite) -> WriteStateData {
         .with_partition(write.key.partition.partition)
         .with_state_epoch(write.state_epoch)
         .with_leader_epoch(write.key.leader_epoch.0)
-        .with_start_offset(write.state.start.0)
-        .with_state_batches(batches.collect())
+        .with_start_offset(start.0)
         .with_unknown_tagged_field(SEQUENCE_TAG, Bytes::copy_from_slice(&write.sequence.to_be_bytes()));
+    let row = if patch.is_plain() && *extras == ShareExtras::default() {
+        row.with_state_batches(batches.collect())
+    } else {
+        let state = ShareState { extras: Some(extras.clone()), base_sequence: write.base_sequence, ..patch.encode() };
+        row.with_unknown_tagged_field(STATE_TAG, state.encode_to_vec().into())
+    };
     WriteStateData::default().with_topic_id(write.key.partition.topic.0).with_partitions(vec![row])
 }
 
-fn decode(row: &PartitionResult) -> Result<(i32, StoredState), StateError> {
+fn decode(row: &PartitionResult) -> Result<StateRead, StateError> {
     check(row.error_code)?;
     let runs = row.state_batches.iter().map(|batch| StoredRun {
         first: Offset(batch.first_offset),
@@ -166,8 +188,18 @@ fn decode(row: &PartitionResult) -> Result<(i32, StoredState), StateError> {
         // A state of a later release must not lose its records.
         state: RunState::from_code(batch.delivery_state).unwrap_or(RunState::Available),
         delivery_count: batch.delivery_count,
+        time_ms: 0,
     });
-    Ok((row.state_epoch, StoredState { start: Offset(row.start_offset), runs: runs.collect() }))
+    let (patch, ShareState { extras, job, .. }) = match tagged_state(&row.unknown_tagged_fields)? {
+        Some(state) => (Patch::decode(&state).ok_or(StateError::Malformed)?, state),
+        None => (Patch::whole(runs.collect()), ShareState::default()),
+    };
+    let state = StoredState { start: Offset(row.start_offset), patch, extras: extras.unwrap_or_default() };
+    Ok(StateRead { state_epoch: row.state_epoch, state, job })
+}
+
+fn tagged_state(fields: &BTreeMap<i32, Bytes>) -> Result<Option<ShareState>, StateError> {
+    fields.get(&STATE_TAG).map(|bytes| ShareState::decode(&bytes[..]).map_err(|_| StateError::Malformed)).transpose()
 }
 
 fn check(code: i16) -> Result<(), StateError> {

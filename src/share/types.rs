@@ -1,8 +1,7 @@
 //! The plain data of share partitions.
 
-use futures::future::BoxFuture;
 use highwater_ids::*;
-use highwater_replica::partition::Partition;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::{AddAssign, Range};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +16,33 @@ pub struct Rules {
     pub allows_renew: bool,
     pub read_committed: bool,
     pub has_dead_letter_topic: bool,
+    /// The wait before the first retry; zero if records come again at once.
+    pub backoff: Duration,
+    pub backoff_max: Duration,
+    pub is_ordered: bool,
+    /// A partition hands out no new records while this many wait for a retry or for their key.
+    pub deferred_max: i64,
+}
+
+impl Rules {
+    /// Whether records may have to wait, so that they are delivered out of the order of their offsets.
+    pub fn defers(&self) -> bool {
+        self.is_ordered || !self.backoff.is_zero()
+    }
+
+    pub(crate) fn longest_backoff(&self) -> Duration {
+        self.backoff_max.max(self.backoff)
+    }
+}
+
+/// Stands for a record's key. Two keys with one hash only wait for each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct KeyHash(pub u64);
+
+impl KeyHash {
+    pub(crate) fn of(key: &[u8]) -> KeyHash {
+        KeyHash(BuildHasherDefault::<DefaultHasher>::default().hash_one(key))
+    }
 }
 
 /// Records that a fetch has locked.
@@ -41,27 +67,6 @@ pub(crate) struct DeadRun {
     pub cause: DeathCause,
 }
 
-pub struct DeadRecords {
-    pub(crate) group: Arc<str>,
-    pub(crate) source: Arc<Partition>,
-    /// In ascending order.
-    pub(crate) runs: Vec<DeadRun>,
-}
-
-/// Writes dead letters (KIP-1191).
-pub trait DeadLetterSink: Send + Sync + 'static {
-    /// The error is a sentence for the operator, and the caller tries again.
-    fn write(&self, records: DeadRecords) -> BoxFuture<'_, Result<LetterOutcome, String>>;
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LetterOutcome {
-    /// All in-sync replicas have the letters.
-    Written,
-    /// The records need no letters, for this reason.
-    GivenUp(&'static str),
-}
-
 /// Counts of records, but for `refused_sessions`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShareTotals {
@@ -72,6 +77,10 @@ pub struct ShareTotals {
     pub renewed: u64,
     pub expired: u64,
     pub redelivered: u64,
+    /// Records that began a back-off.
+    pub deferred: u64,
+    /// Dead records that a redrive made available again.
+    pub revived: u64,
     /// Records that were rejected, or reached the delivery limit.
     pub dead: u64,
     pub dead_letters: u64,
@@ -89,6 +98,8 @@ impl AddAssign for ShareTotals {
         self.renewed += more.renewed;
         self.expired += more.expired;
         self.redelivered += more.redelivered;
+        self.deferred += more.deferred;
+        self.revived += more.revived;
         self.dead += more.dead;
         self.dead_letters += more.dead_letters;
         self.deleted += more.deleted;
@@ -115,10 +126,37 @@ pub struct ShareStatistics {
     pub locked: u64,
     /// Records whose dead letters are not written yet.
     pub archiving: u64,
+    /// Records that wait for a retry.
+    pub deferred: u64,
+    /// Records that wait for an earlier record of their key.
+    pub blocked: u64,
+    pub next_retry_in: Option<Duration>,
+    /// The partition takes no new records, because too many are deferred or blocked.
+    pub is_stalled: bool,
+    pub holdup: Holdup,
     /// This count and the next two begin when this broker loads the partition.
     pub accepted: u64,
     pub redelivered: u64,
     pub dead: u64,
     pub waiting_fetches: u64,
     pub dead_letter_error: Option<String>,
+}
+
+/// The records that have been deferred or blocked for longest. It is up to a second old.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Holdup {
+    /// The timestamps of the records with the lowest offsets.
+    pub oldest_deferred_ms: Option<i64>,
+    pub oldest_blocked_ms: Option<i64>,
+    pub blocker: Option<Blocker>,
+}
+
+/// The record whose key blocks the most others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Blocker {
+    pub offset: Offset,
+    /// "waiting", "locked", "deferred" or "dead".
+    pub state: &'static str,
+    pub delivery_count: i16,
+    pub blocked: u64,
 }

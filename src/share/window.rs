@@ -3,14 +3,18 @@
 //! Markers, aborted records and the gaps of compaction have none. The broker skips them, so they use up no lock and no
 //! delivery attempt.
 
+use super::lookup::Aborted;
+use super::types::KeyHash;
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_log::partition::reader::Chunk;
-use highwater_records::batch::{self, BatchAt, BatchHeader};
+use highwater_records::batch::{self, BatchAt};
 use highwater_records::error::RecordError;
 use highwater_records::scan::scan;
-use std::collections::BTreeMap;
 use std::ops::Range;
+
+/// A window ends after this many keys, however well its batches are compressed.
+const KEYS_MAX: usize = 1 << 16;
 
 /// Records without a gap in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,24 +30,20 @@ pub(crate) struct Window {
     pub bytes: Bytes,
     pub offsets: Range<Offset>,
     stretches: Vec<Stretch>,
+    /// The records that have a key, if the window was made for an ordered group.
+    keys: Option<Vec<(Offset, KeyHash)>>,
 }
 
 impl Window {
     /// Makes the window of a chunk that was read at `from`. The gaps inside a compacted batch are found only by
     /// decompressing it, so the window ends before such a batch unless it `may_block`. Returns `None` if it is empty.
     pub(crate) fn new(from: Offset, chunk: &Chunk, may_block: bool) -> Result<Option<Window>, RecordError> {
-        let markers: BTreeMap<_, _> =
-            chunk.aborted.iter().map(|row| ((row.producer, row.first_offset), row.marker_offset)).collect();
-        let is_aborted = |header: &BatchHeader| {
-            let last_begun = markers.range(..=(header.producer_id, header.base_offset)).next_back();
-            last_begun.is_some_and(|(begun, marker)| begun.0 == header.producer_id && header.base_offset < *marker)
-        };
-        let mut window = Window { bytes: chunk.bytes.clone(), offsets: from..from, stretches: Vec::new() };
+        let aborted = Aborted::of(chunk);
+        let mut window = Window { bytes: chunk.bytes.clone(), offsets: from..from, stretches: Vec::new(), keys: None };
         for found in batch::batches(&chunk.bytes) {
             let found = found?;
             let header = found.header;
-            let is_hidden = header.is_control() || (header.is_transactional() && is_aborted(&header));
-            if !is_hidden && header.record_count > 0 {
+            if !header.is_control() && !aborted.contains(&header) && header.record_count > 0 {
                 if header.has_all_records() {
                     window.push(header.base_offset..header.end_offset(), &found);
                 } else if may_block {
@@ -55,6 +55,38 @@ impl Window {
             window.offsets.end = header.end_offset();
         }
         Ok(Some(window).filter(|window| !window.offsets.is_empty()))
+    }
+
+    /// Hashes the keys of the records, which decompresses them.
+    pub(crate) fn with_keys(mut self) -> Result<Window, RecordError> {
+        let (mut keys, offsets) = (Vec::new(), &mut self.offsets);
+        for of_batch in self.stretches.chunk_by(|one, next| one.batch == next.batch) {
+            if of_batch[0].offsets.start >= offsets.end {
+                break;
+            }
+            scan(&self.bytes[of_batch[0].batch.clone()], usize::MAX, |record| {
+                if keys.len() == KEYS_MAX {
+                    offsets.end = offsets.end.min(record.offset);
+                } else if let Some(key) = record.key.filter(|_| offsets.contains(&record.offset)) {
+                    keys.push((record.offset, KeyHash::of(key)));
+                }
+            })?;
+        }
+        Ok(Window { keys: Some(keys), ..self })
+    }
+
+    pub(crate) fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    pub(crate) fn key_at(&self, offset: Offset) -> Option<KeyHash> {
+        let keys = self.keys.as_ref()?;
+        Some(keys[keys.binary_search_by_key(&offset, |(offset, _)| *offset).ok()?].1)
+    }
+
+    /// Returns the bytes that the window keeps in memory.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len() + self.keys.as_ref().map_or(0, |keys| size_of_val(&keys[..]))
     }
 
     /// Returns the first stretch that has a record at or after `from`.

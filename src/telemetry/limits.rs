@@ -24,6 +24,7 @@ pub static STREAMS_GROUP_SIZE: Limit = Limit::new("group.streams.max.size");
 pub static GROUP_SIZE: Limit = Limit::new("group.max.size");
 pub static CONSUMER_GROUP_SIZE: Limit = Limit::new("group.consumer.max.size");
 pub static SHARE_GROUP_SIZE: Limit = Limit::new("group.share.max.size");
+pub static SHARE_DEFERRED: Limit = Limit::new("highwater.share.deferred.max");
 pub static GROUP_ID_BYTES: Limit = Limit::new("highwater.group.id.max.bytes");
 pub static GROUP_LAG_OFFSETS: Limit = Limit::new("highwater.group.lag.offsets.max");
 pub static GROUP_BYTES: Limit = Limit::new("highwater.group.max.bytes");
@@ -48,6 +49,7 @@ static ALL: &[&Limit] = &[
     &GROUP_SIZE,
     &CONSUMER_GROUP_SIZE,
     &SHARE_GROUP_SIZE,
+    &SHARE_DEFERRED,
     &GROUP_ID_BYTES,
     &GROUP_LAG_OFFSETS,
     &GROUP_BYTES,

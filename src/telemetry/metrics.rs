@@ -25,6 +25,7 @@ macro_rules! metrics {
 }
 
 const CLIENT: &[&str] = &["principal", "client_id"];
+const SCHEDULE_PARTITION: &[&str] = &["topic", "partition"];
 const SHARE_PARTITION: &[&str] = &["group", "topic", "partition"];
 const QUOTAS: &[&str] = &[
     "connection_creation_rate",
@@ -251,6 +252,22 @@ metrics! {
         "Records that a member could acquire now. Reported only while the group has members.").of(SHARE_PARTITION);
     SHARE_LOCKED = gauge("highwater_share_locked_records", "records",
         "Records that members have acquired and still hold.").of(SHARE_PARTITION);
+    SHARE_DEFERRED = gauge("highwater_share_deferred_records", "records",
+        "Records that wait for a retry. This metric and the next four are listed only for groups with a back-off or \
+         with order by key.").of(SHARE_PARTITION);
+    SHARE_DEFERRED_AGE = gauge("highwater_share_deferred_oldest_age_seconds", "seconds",
+        "The age of the oldest deferred record, by its timestamp; 0 if there is none.").of(SHARE_PARTITION);
+    SHARE_BLOCKED = gauge("highwater_share_blocked_records", "records",
+        "Records that wait for an earlier record of their key.").of(SHARE_PARTITION);
+    SHARE_BLOCKED_AGE = gauge("highwater_share_blocked_oldest_age_seconds", "seconds",
+        "The age of the oldest blocked record, by its timestamp; 0 if there is none.").of(SHARE_PARTITION);
+    SHARE_BLOCKING_OFFSET = gauge("highwater_share_blocking_offset", "offset",
+        "The offset of the record whose key blocks the most others. Missing if none is blocked.").of(SHARE_PARTITION);
+    SHARE_STALLED = gauge("highwater_share_stalled_partitions", "partitions",
+        "Partitions of share groups that take no new records, because `highwater.share.deferred.max` are deferred or \
+         blocked.");
+    SHARE_REVIVED = counter("highwater_share_revived_records_total", "records",
+        "Dead records that a redrive has made available again.");
     SHARE_REDELIVERED = counter("highwater_share_redelivered_records_total", "records",
         "Deliveries of records that had been delivered before.").of(SHARE_PARTITION);
     SHARE_DEAD = counter("highwater_share_dead_records_total", "records",
@@ -272,6 +289,20 @@ metrics! {
          group.");
     SHARE_SESSIONS = gauge("highwater_share_sessions", "sessions",
         "Open share sessions. Each member that fetches from this node has one.");
+
+    ["schedule topics"]
+    SCHEDULED = gauge("highwater_schedule_pending_records", "records",
+        "Records that the target does not have yet. Missing while the leader loads them. The metrics of at most \
+         `highwater.group.lag.metrics.max` partitions are listed.").of(SCHEDULE_PARTITION);
+    SCHEDULED_AGE = gauge("highwater_schedule_oldest_age_seconds", "seconds",
+        "The age of the oldest pending record, by its timestamp; 0 if there is none.").of(SCHEDULE_PARTITION);
+    SCHEDULE_LATE = gauge("highwater_schedule_late_seconds", "seconds",
+        "How long a record has been due without a delivery, in the partitions that this node leads. Paused topics do \
+         not count.");
+    SCHEDULE_FAILING = gauge("highwater_schedule_failing_partitions", "partitions",
+        "Partitions that cannot deliver their records, for example because the target is missing.");
+    SCHEDULE_DELIVERED = counter("highwater_schedule_delivered_records_total", "records",
+        "Due records that this node has appended to their targets.");
 
     ["transactions"]
     TRANSACTIONAL_IDS = gauge("highwater_transactional_ids", "ids",

@@ -9,5 +9,13 @@ pub const MESSAGE_HEADER: &str = "__dlq.errors.message";
 /// Tells the record's topic from a later one with the same name. Letters of Kafka and of release 0.4 lack it.
 pub const TOPIC_ID_HEADER: &str = "__dlq.highwater.topic.id";
 
+/// The headers of a record that a redrive has appended to a topic: the group, and the dead record's offset.
+pub const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";
+pub const REDRIVE_OFFSET_HEADER: &str = "__dlq.redrive.offset";
+
+/// The tagged field of AlterShareGroupOffsets that starts or cancels a job that revives dead records, and the one of
+/// ShareGroupDescribe that asks for its status. A broker that has understood it sets the field in its response.
+pub const REDRIVE_TAG: i32 = 10_000;
+
 /// Begins the name of a group whose offsets are the progress of `highwater group redrive`. Only a run is its member.
 pub const REDRIVE_GROUP_PREFIX: &str = "highwater-redrive.";

@@ -6,16 +6,17 @@
 
 use highwater_admin_context::nodes::{BRIEF_WAIT, CallTerms};
 use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::views;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::log_ends::Question;
 use highwater_group::share::requests::WaitingLetters;
 use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_metadata::share_state::NO_START;
+use highwater_metadata::share_state::{NO_START, redrive};
+use highwater_platform::clock;
 use highwater_proto::admin::*;
 use highwater_proto::rpc;
 use highwater_share::dead_letters::target::Target;
-use highwater_share::types::ShareStatistics;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Kafka's name of the group type.
@@ -25,17 +26,18 @@ pub(crate) const SHARE: &str = "share";
 pub(crate) fn local(parts: &AdminParts, group: Option<&str>) -> DescribeQueuesResponse {
     let mut queues: BTreeMap<_, LedQueue> = BTreeMap::new();
     for led in parts.shares.get().map(|shares| shares.statistics(group)).unwrap_or_default() {
-        let place = group.map(|_| (led.topic.clone(), led.partition.partition));
-        let queue = queues.entry((led.group.clone(), place.clone())).or_insert_with(|| {
-            let (topic, partition) = place.map(|(topic, index)| (topic.to_string(), index)).unwrap_or_default();
-            LedQueue { group: led.group.to_string(), topic, partition, ..LedQueue::default() }
-        });
-        let ShareStatistics { waiting, locked, archiving, redelivered, dead, .. } = led;
-        let counts = QueueCounts { waiting, locked, archiving, redelivered, dead, ..QueueCounts::default() };
-        queue.counts = Some(sum(queue.counts.into_iter().chain([counts])));
-        queue.dead_letter_error = queue.dead_letter_error.take().or(led.dead_letter_error);
+        let mut led = views::queues::queue(led);
+        if group.is_none() {
+            (led.topic, led.partition) = Default::default();
+        }
+        let place = (led.group.clone(), led.topic.clone(), led.partition);
+        if let Some(earlier) = queues.remove(&place) {
+            led.counts = Some(sum(earlier.counts.into_iter().chain(led.counts)));
+            led.dead_letter_error = earlier.dead_letter_error.or(led.dead_letter_error);
+        }
+        queues.insert(place, led);
     }
-    DescribeQueuesResponse { queues: queues.into_values().collect() }
+    DescribeQueuesResponse { queues: queues.into_values().collect(), schedules: Vec::new() }
 }
 
 pub(crate) async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary], image: &Image) {
@@ -49,17 +51,18 @@ pub(crate) async fn add_to_list(parts: &AdminParts, groups: &mut [GroupSummary],
         by_group.entry(queue.group).or_default().extend(queue.counts);
     }
     for group in groups.iter_mut().filter(|group| group.r#type == SHARE) {
-        let stored = group.queue;
+        let stored = group.queue.take();
         let known = KnownCounts {
             led: by_group.remove(&group.name).map(sum),
             is_leader_silent: !silent.is_empty(),
-            letters: stored.map(|stored| stored.archiving),
+            letters: stored.as_ref().map(|stored| stored.archiving),
+            deferred: stored.as_ref().map_or(0, |stored| stored.deferred),
             lag: group.lag.map(|lag| lag.records),
         };
         // The leaders' sum lacks the partitions that they have not loaded.
         let mut counts = known.counts(false);
         if group.members > 0 {
-            counts.waiting = counts.waiting.max(known.led.map_or(0, |led| led.waiting));
+            counts.waiting = counts.waiting.max(known.led.as_ref().map_or(0, |led| led.waiting));
         }
         counts.waiting_unknown = known.is_leader_silent || stored.is_none_or(|stored| stored.waiting_unknown);
         group.queue = Some(counts);
@@ -77,20 +80,23 @@ pub(crate) async fn add_to_description(
     let leaders = group.partitions.iter().filter_map(leader_of).collect();
     let (led, silent) = ask(parts, leaders, Some(group.name.as_str())).await;
     let letters = waiting_letters(groups, &group.name);
-    let by_place: BTreeMap<_, _> = led.iter().map(|led| ((led.topic.as_str(), led.partition), led.counts)).collect();
+    let by_place: BTreeMap<_, _> = led.iter().map(|led| ((led.topic.as_str(), led.partition), &led.counts)).collect();
+    let deferred = deferred_records(groups, &group.name);
     for row in &mut group.partitions {
         let known = KnownCounts {
-            led: by_place.get(&(row.topic.as_str(), row.partition)).copied().flatten(),
+            led: by_place.get(&(row.topic.as_str(), row.partition)).and_then(|counts| (*counts).clone()),
             is_leader_silent: leader_of(row).is_none_or(|leader| silent.contains(&leader)),
             letters: letters.as_ref().map(|all| id_of(row).and_then(|id| all.get(&id).copied()).unwrap_or(0)),
+            deferred: id_of(row).and_then(|id| deferred.get(&id).copied()).unwrap_or(0),
             lag: row.lag,
         };
         (row.queue, row.member) = (Some(known.counts(!group.members.is_empty())), None);
     }
-    let mut total = sum(group.partitions.iter().filter_map(|row| row.queue));
+    let mut total = sum(group.partitions.iter().filter_map(|row| row.queue.clone()));
     // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
     total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
     group.queue = Some(total);
+    group.redrive = groups.redrive_status(&group.name).ok().and_then(|status| redrive::summary(&status));
     let Some(target) = Target::of(image, &group.name) else { return };
     let refusal = target.check(image, &parts.config).err().map(|error| error.to_string());
     group.dead_letters = Some(DeadLetterTopic {
@@ -107,7 +113,7 @@ async fn ask(
     brokers: BTreeSet<BrokerId>,
     group: Option<&str>,
 ) -> (Vec<LedQueue>, BTreeSet<BrokerId>) {
-    let request = DescribeQueuesRequest { group: group.map(String::from) };
+    let request = DescribeQueuesRequest { group: group.map(String::from), schedules: Vec::new() };
     let requests = brokers.into_iter().map(|broker| (broker, request.clone()));
     let (here, terms) = (|_| async { Ok(local(parts, group)) }, CallTerms::wait(BRIEF_WAIT));
     let responses = parts.nodes.ask_all(requests, rpc::groups::DESCRIBE_QUEUES, terms, here).await;
@@ -125,13 +131,21 @@ pub(crate) fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, imag
         let begun = all.saturating_sub(states.iter().filter(|(_, state)| state.start == NO_START).count());
         let measured = group.lag.map_or(0, |lag| usize::try_from(lag.partitions).unwrap_or(0));
         let archiving = states.iter().map(|(_, state)| state.waiting_letters()).sum();
-        group.queue = Some(QueueCounts { archiving, waiting_unknown: measured < begun, ..QueueCounts::default() });
+        let deferred = states.iter().map(|(_, state)| state.deferred(clock::wall_ms())).sum();
+        group.queue =
+            Some(QueueCounts { archiving, deferred, waiting_unknown: measured < begun, ..QueueCounts::default() });
     }
 }
 
 /// Counts the dead records without letters in the stored state; `None` unless this broker coordinates such a group.
 pub(crate) fn waiting_letters(groups: &Coordinator, group: &str) -> Option<BTreeMap<TopicPartition, u64>> {
     Some(groups.share_states(group).ok()?.into_iter().map(|(id, state)| (id, state.waiting_letters())).collect())
+}
+
+/// Counts the records whose stored back-off has not ended.
+fn deferred_records(groups: &Coordinator, group: &str) -> BTreeMap<TopicPartition, u64> {
+    let states = groups.share_states(group).into_iter().flatten();
+    states.map(|(id, state)| (id, state.deferred(clock::wall_ms()))).collect()
 }
 
 pub(crate) fn consent(give_up_dead_letters: bool) -> WaitingLetters {
@@ -144,16 +158,22 @@ struct KnownCounts {
     led: Option<QueueCounts>,
     is_leader_silent: bool,
     letters: Option<u64>,
+    /// By the stored state.
+    deferred: u64,
     lag: Option<i64>,
 }
 
 impl KnownCounts {
     /// `is_leader_current` says that the group has members, so that the leader knows of every reset.
     fn counts(&self, is_leader_current: bool) -> QueueCounts {
-        let led = self.led.unwrap_or_default();
+        let mut led = self.led.clone().unwrap_or_default();
+        if self.led.is_none() || (!is_leader_current && self.deferred == 0) {
+            (led.deferred, led.oldest_deferred_ms, led.next_retry_in_ms) = (self.deferred, None, None);
+        }
         let archiving = self.letters.unwrap_or(led.archiving);
-        let by_lag = self.lag.map(|lag| lag.unsigned_abs().saturating_sub(led.locked + archiving));
-        let waiting = self.led.filter(|_| is_leader_current).map(|led| led.waiting).or(by_lag);
+        let by_lag =
+            self.lag.map(|lag| lag.unsigned_abs().saturating_sub(led.locked + archiving + led.deferred + led.blocked));
+        let waiting = self.led.as_ref().filter(|_| is_leader_current).map(|led| led.waiting).or(by_lag);
         QueueCounts {
             waiting: waiting.unwrap_or(0),
             archiving,
@@ -183,6 +203,13 @@ fn sum(all: impl IntoIterator<Item = QueueCounts>) -> QueueCounts {
         archiving: sum.archiving + one.archiving,
         redelivered: sum.redelivered + one.redelivered,
         dead: sum.dead + one.dead,
+        deferred: sum.deferred + one.deferred,
+        blocked: sum.blocked + one.blocked,
+        oldest_deferred_ms: sum.oldest_deferred_ms.into_iter().chain(one.oldest_deferred_ms).min(),
+        oldest_blocked_ms: sum.oldest_blocked_ms.into_iter().chain(one.oldest_blocked_ms).min(),
+        next_retry_in_ms: sum.next_retry_in_ms.into_iter().chain(one.next_retry_in_ms).min(),
+        blocker: sum.blocker.into_iter().chain(one.blocker).max_by_key(|blocker| blocker.blocked),
+        stalled_partitions: sum.stalled_partitions + one.stalled_partitions,
         waiting_unknown: sum.waiting_unknown || one.waiting_unknown,
         locked_unknown: sum.locked_unknown || one.locked_unknown,
         archiving_unknown: sum.archiving_unknown || one.archiving_unknown,

@@ -245,7 +245,7 @@ impl Reversal<'_> {
                 let is_copied = self.selection.has_group(&group.name)
                     && row.leader_epoch < 0
                     && is_cut(&image, &row.topic, row.partition);
-                let waiting_letters = row.queue.map_or(0, |queue| queue.archiving);
+                let waiting_letters = row.queue.as_ref().map_or(0, |queue| queue.archiving);
                 // The lag of a share group leaves out the records that it has finished above its start.
                 let has_finished_none = row.lag.zip(row.log_end).is_some_and(|(lag, end)| lag >= end - committed.0);
                 let has_states = row.queue.is_some() && (waiting_letters > 0 || !has_finished_none);

@@ -2,12 +2,15 @@
 
 use bytes::Bytes;
 use highwater_admin_context::errors;
+use highwater_config::schedule::TARGET;
 use highwater_config::schemas::Validation;
 use highwater_ids::TopicPartition;
+use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_platform::{clock, random};
 use highwater_proto::admin::SendRecordRequest;
 use highwater_records::builder::BatchBuilder;
+use highwater_records::due::DELIVER_AFTER;
 use highwater_records::partitioner::partition_of;
 use highwater_records::validate::ValidBatches;
 use highwater_registry::Registry;
@@ -96,12 +99,27 @@ pub(crate) async fn check_schemas(
     checking.await.map_err(errors::of_registry)
 }
 
+/// Refuses a delay for a topic that would deliver the record at once.
+pub(crate) fn check_delay(request: &SendRecordRequest, image: &Image) -> Result<(), Status> {
+    if request.delay_ms.is_none() || image.schedule_target(&request.topic).is_some() {
+        return Ok(());
+    }
+    let advice = match image.schedules().find(|(_, target)| *target == request.topic) {
+        Some((schedule, _)) => format!("send the record to its schedule topic {}", schedule.name),
+        None => format!("create a topic with {TARGET}={}, and send the record there", request.topic),
+    };
+    Err(Status::failed_precondition(format!("topic {} cannot delay records; {advice}", request.topic)))
+}
+
 /// Builds the record's batch and checks it by the topic's rules. Blocks, because the topic may ask for compression.
 pub(crate) fn prepare(request: &SendRecordRequest, rules: ProduceRules) -> Prepared {
-    let headers: Vec<_> = request.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref())).collect();
+    let delay = request.delay_ms.map(|ms| ms.to_string());
+    let headers = request.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
+    let headers: Vec<_> = headers.chain(delay.as_ref().map(|ms| (DELIVER_AFTER, Some(ms.as_bytes())))).collect();
     let (mut builder, now_ms) = (BatchBuilder::new(), clock::wall_ms());
     builder.append(now_ms, request.key.as_deref(), request.value.as_deref(), &headers);
-    UncheckedRecords { version: PRODUCE_VERSION, bytes: builder.build()?, rules, now_ms }.prepare()
+    UncheckedRecords { version: PRODUCE_VERSION, bytes: builder.build()?, rules, now_ms, is_from_broker: false }
+        .prepare()
 }
 
 /// Appends the batch on this node, and returns its offset once all in-sync replicas have it.

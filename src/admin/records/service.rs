@@ -83,10 +83,13 @@ impl Records for RecordsService {
             return sent.map(Response::new).map_err(leaders::send_failure);
         }
         let rules = self.topic_rules.of(&image, topic, &self.parts.config.kafka, self.parts.me());
+        send::check_delay(&request, &image)?;
         let prepared = self.workers.run(move || send::prepare(&request, rules)).await?;
         let batch = prepared.map_err(|refusal| errors::of_refusal(&refusal))?;
         if rules.schemas.is_on() {
-            send::check_schemas(&self.parts.registry, topic.name.clone(), rules.schemas, batch.bytes.clone()).await?;
+            let target = rules.schedule.and_then(|schedule| image.topic(schedule.schemas_of?));
+            let name = target.map_or(&topic.name, |target| &target.name).clone();
+            send::check_schemas(&self.parts.registry, name, rules.schemas, batch.bytes.clone()).await?;
         }
         let offset =
             send::append(&self.parts.local_partitions, TopicPartition::new(topic.id, partition), &batch).await?;

@@ -3,7 +3,7 @@
 use super::queue;
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{cells, group_lag, json};
+use crate::{cells, group_lag, json, schedules};
 use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, GroupLag, GroupRebalance, TopicSelection};
 use highwater_text::{amounts, times};
 use serde_json::{Value, json};
@@ -12,21 +12,29 @@ pub(crate) async fn run(name: String, access: &ClusterAccess, format: Format) ->
     let request = DescribeGroupRequest { name, local_only: false };
     let mut groups = access.groups().await?;
     let group = groups.describe(request).await.map_err(call_error)?.into_inner();
+    let key = queue::blocking_key(&group, access).await;
     match format {
-        Format::Json => output::json(&to_json(&group)),
-        Format::Table => print(&group),
+        Format::Json => {
+            let mut json = to_json(&group);
+            if let Some(blocker) = json.pointer_mut("/queue/blocker").filter(|blocker| blocker.is_object()) {
+                blocker["key"] = json!(key);
+            }
+            output::json(&json)
+        }
+        Format::Table => print(&group, key.as_deref()),
     }
 }
 
-fn print(group: &DescribeGroupResponse) -> anyhow::Result<()> {
+fn print(group: &DescribeGroupResponse, blocking_key: Option<&str>) -> anyhow::Result<()> {
     let kind = if group.protocol_type.is_empty() { "no members ever".to_string() } else { group.protocol_type.clone() };
     output::line(format!("group        {} ({}, {kind})", group.name, group.r#type))?;
     output::line(format!("state        {}, coordinator {}", group.state, group.coordinator))?;
     output::line(format!("generation   {}, assignor {}", group.generation, or_dash(group.protocol.as_ref())))?;
     match &group.queue {
-        Some(counts) => queue::summary(group, counts).into_iter().try_for_each(output::line)?,
+        Some(counts) => queue::summary(group, counts, blocking_key).into_iter().try_for_each(output::line)?,
         None => output::line(format!("lag          {}", lag_words(group.lag.as_ref(), unmeasured(group))))?,
     }
+    group.schedules.iter().flat_map(|schedule| schedules::lines(schedule, 13)).try_for_each(output::line)?;
     if let Some(reason) = &group.not_ready_reason {
         output::line(format!("topics       {reason}"))?;
     }

@@ -1,23 +1,48 @@
 //! Shows a share group as a queue, for `group list` and `group describe`.
 
+use super::redrive::revive;
+use crate::cluster_access::ClusterAccess;
 use crate::output::{Table, or_dash};
-use crate::{cells, group_lag};
+use crate::{cells, group_lag, record_bytes};
+use highwater_client::consumer::fetch;
+use highwater_client::leader::Leader;
+use highwater_client::metadata::Metadata;
+use highwater_platform::clock;
 use highwater_proto::admin::{DescribeGroupResponse, GroupPartition, GroupSummary, QueueCounts};
 use highwater_text::amounts::{self, thousands};
+use highwater_text::words::counted;
+use std::time::Duration;
+
+const KEY_DEADLINE: Duration = Duration::from_secs(2);
+const KEY_CHARS_MAX: usize = 100;
 
 /// Returns the table of the share groups among `groups`; `None` if there are none.
 pub(crate) fn groups(groups: &[GroupSummary]) -> Option<Table> {
-    let mut table = Table::new(&["share group", "waiting", "locked", "redelivered", "dead", "letters to write"]);
+    let mut head = vec!["share group", "waiting", "locked", "redelivered", "dead", "letters to write"];
+    let has_held = groups.iter().flat_map(|group| &group.queue).any(has_held_records);
+    head.extend(if has_held { &["deferred", "blocked"][..] } else { &[] });
+    let mut table = Table::new(&head);
     for group in groups {
         let Some(queue) = &group.queue else { continue };
         let counts = known(queue).map(or_dash);
-        table.row([group.name.clone()].into_iter().chain(counts).collect());
+        table.row([group.name.clone()].into_iter().chain(counts).chain(held(Some(queue), has_held)).collect());
     }
     groups.iter().any(|group| group.queue.is_some()).then_some(table)
 }
 
+/// Reads the key that blocks the most records. The admin API leaves it out, so it takes a consumer's permissions.
+pub(crate) async fn blocking_key(group: &DescribeGroupResponse, access: &ClusterAccess) -> Option<String> {
+    let blocker = group.queue.as_ref()?.blocker.as_ref()?;
+    let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &blocker.topic);
+    metadata.partitions(KEY_DEADLINE).await.ok()?;
+    let mut leader = Leader::new(metadata, usize::try_from(blocker.partition).ok()?);
+    let fetched = tokio::time::timeout(KEY_DEADLINE, fetch(&mut leader, blocker.offset, 1)).await.ok()?.ok()??;
+    let record = fetched.records.into_iter().find(|record| record.offset == blocker.offset)?;
+    Some(record_bytes::shown(record.key.as_deref()).chars().take(KEY_CHARS_MAX).collect())
+}
+
 /// Returns the lines that follow the group's state in a description.
-pub(crate) fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec<String> {
+pub(crate) fn summary(group: &DescribeGroupResponse, queue: &QueueCounts, blocking_key: Option<&str>) -> Vec<String> {
     let [waiting, locked, redelivered, dead, archiving] =
         known(queue).map(|count| count.map_or_else(|| "unknown".to_string(), thousands));
     let oldest = group.lag.filter(|lag| lag.records > 0).as_ref().and_then(group_lag::age);
@@ -32,6 +57,8 @@ pub(crate) fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec
             }
         },
     ];
+    lines.splice(1..1, held_lines(queue, blocking_key));
+    lines.extend(group.redrive.iter().flat_map(|redrive| revive::lines(redrive, "redrive      ")));
     let Some(letters) = &group.dead_letters else {
         lines.push("dead letters off, so dead records are skipped; see errors.deadletterqueue.topic.name".into());
         return lines;
@@ -48,12 +75,59 @@ pub(crate) fn summary(group: &DescribeGroupResponse, queue: &QueueCounts) -> Vec
     lines
 }
 
+fn held_lines(queue: &QueueCounts, blocking_key: Option<&str>) -> Vec<String> {
+    let oldest = |ms: Option<i64>| {
+        let age = ms.map(|ms| amounts::ago(clock::wall_ms().saturating_sub(ms)));
+        age.map(|age| format!("; the oldest was written {age}")).unwrap_or_default()
+    };
+    let (mut lines, more) = (Vec::new(), if queue.locked_unknown { " or more" } else { "" });
+    if queue.deferred > 0 {
+        let next =
+            queue.next_retry_in_ms.map(|ms| format!(", the next in {}", amounts::duration(ms))).unwrap_or_default();
+        let (count, oldest) = (thousands(queue.deferred), oldest(queue.oldest_deferred_ms));
+        lines.push(format!("deferred     {count}{more} waiting for a retry{next}{oldest}"));
+    }
+    if queue.blocked > 0 {
+        let (count, oldest) = (thousands(queue.blocked), oldest(queue.oldest_blocked_ms));
+        lines.push(format!("blocked      {count}{more} waiting for an earlier record of the same key{oldest}"));
+    }
+    lines.extend(queue.blocker.as_ref().map(|blocker| {
+        let key = blocking_key.map_or_else(|| "one key".to_string(), |key| format!("the key '{key}'"));
+        format!(
+            "             {key} blocks {}; its record at offset {} of {}-{} is {}, with delivery count {}",
+            thousands(blocker.blocked),
+            blocker.offset,
+            blocker.topic,
+            blocker.partition,
+            blocker.state,
+            blocker.delivery_count
+        )
+    }));
+    if queue.stalled_partitions > 0 {
+        let stalled = counted(queue.stalled_partitions.into(), "partition");
+        lines.push(format!("problem      no new records are taken in {stalled}; see highwater.share.deferred.max"));
+    }
+    lines
+}
+
+fn has_held_records(queue: &QueueCounts) -> bool {
+    queue.deferred + queue.blocked > 0
+}
+
+/// Returns the cells for deferred and blocked records, if the table has these columns.
+fn held(queue: Option<&QueueCounts>, is_shown: bool) -> impl Iterator<Item = String> {
+    let known = queue.filter(|queue| !queue.locked_unknown);
+    let counts = [known.map(|queue| queue.deferred), known.map(|queue| queue.blocked)];
+    counts.into_iter().filter(move |_| is_shown).map(or_dash)
+}
+
 pub(crate) fn partitions(group: &DescribeGroupResponse) -> Table {
     let readers = |row: &GroupPartition| {
         let assigned = group.members.iter().flat_map(|member| &member.assignment);
         assigned.filter(|topic| topic.topic == row.topic && topic.partitions.contains(&row.partition)).count()
     };
-    let mut table = Table::new(&[
+    let has_held = group.queue.as_ref().is_some_and(has_held_records);
+    let mut head = vec![
         "topic",
         "partition",
         "start",
@@ -64,10 +138,12 @@ pub(crate) fn partitions(group: &DescribeGroupResponse) -> Table {
         "dead",
         "oldest waits",
         "members",
-    ]);
+    ];
+    head.extend(if has_held { &["deferred", "blocked"][..] } else { &[] });
+    let mut table = Table::new(&head);
     for row in &group.partitions {
         let [waiting, locked, redelivered, dead, _] = row.queue.as_ref().map(known).unwrap_or_default().map(or_dash);
-        table.row(cells![
+        let cells = cells![
             row.topic,
             row.partition,
             or_dash(row.committed),
@@ -78,7 +154,8 @@ pub(crate) fn partitions(group: &DescribeGroupResponse) -> Table {
             dead,
             or_dash(row.lag_ms.map(amounts::duration)),
             readers(row)
-        ]);
+        ];
+        table.row(cells.into_iter().chain(held(row.queue.as_ref(), has_held)).collect());
     }
     table
 }

@@ -5,17 +5,23 @@
 //!        ↑                                                                                  ↓
 //!        └─── the next run begins at the bookmark, which is stored after each step ───────────────→ report
 //! ```
+//!
+//! With `--revive`, a job of the cluster does the work instead (`revive`, `jobs`).
 
 mod bookmark;
+mod jobs;
 mod letter;
 mod originals;
 mod report;
+pub(super) mod revive;
 mod sender;
-mod topics;
+pub(crate) mod topics;
 
 use self::bookmark::Bookmark;
+use self::jobs::Jobs;
 use self::originals::fetch_patiently;
 use self::report::Report;
+use self::revive::Revive;
 use self::sender::{Rules, Sender};
 use self::topics::{Topics, config_of};
 use crate::cluster_access::ClusterAccess;
@@ -30,20 +36,26 @@ use highwater_client::consumer::{Start, start_offsets};
 use highwater_client::leader::Leader;
 use highwater_client::metadata::Metadata;
 use highwater_config::share::{DEAD_LETTER_TOPIC, OFFSET_RESET};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 pub(crate) const EXAMPLES: &str = "\
-Each record is appended to its topic as a new record, so ALL consumers of that topic get it a second time. To avoid
-that, send the records --to a topic that only this group reads. Its workers must have subscribed to that topic before.
+With --revive, a job of the cluster makes the dead records available again, for this group alone. It uses each letter
+once, and goes on if the command is interrupted.
 
-The command remembers its progress as the offsets of the consumer group highwater-redrive.GROUP. You can interrupt and
-repeat it, and runs for one group take turns. The letters stay in the dead-letter topic.
+Without it, the command appends each record to its topic as a new record, so ALL consumers of that topic get it a second
+time, or to the topic of --to. The group's workers must have subscribed to that topic before. The command remembers its
+progress as the offsets of the consumer group highwater-redrive.GROUP. You can interrupt and repeat it.
+
+Runs for one group take turns. The letters stay in the dead-letter topic.
 
 Examples:
-  highwater group redrive workers                       count the letters, change nothing
+  highwater group redrive workers --revive              count the letters, change nothing
+  highwater group redrive workers --revive --execute
+  highwater group redrive workers --status
   highwater group redrive workers --max 10 --execute
   highwater group redrive workers --to jobs.retry --execute";
 
@@ -58,6 +70,15 @@ pub(crate) struct Redrive {
     /// The share group
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
+    /// Let a job of the cluster make the records available again for this group alone, and append nothing
+    #[arg(long, conflicts_with_all = ["to", "trust_topic", "skip_refused"])]
+    revive: bool,
+    /// Show the progress of the group's last job
+    #[arg(long, conflicts_with_all = ["cancel", "to", "trust_topic", "skip_refused", "dead_letter_topic", "max", "dry_run", "execute"])]
+    status: bool,
+    /// End the group's running job; the records that it has revived stay so
+    #[arg(long, conflicts_with_all = ["to", "trust_topic", "skip_refused", "dead_letter_topic", "max", "dry_run"])]
+    cancel: bool,
     /// Send the records to this topic instead of the topics that they came from
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
@@ -84,6 +105,11 @@ pub(crate) struct Redrive {
 
 pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let Redrive { name: group, to, dead_letter_topic, max, trust_topic, skip_refused, execute, .. } = redrive;
+    if redrive.status || redrive.cancel {
+        // Any name finds the brokers.
+        let brokers = Metadata::open(access.bootstrap.clone(), access.settings.clone(), OFFSETS_TOPIC);
+        return revive::show(Jobs::new(&brokers, &group), &group, redrive.cancel, format).await;
+    }
     let mut broker = AnyBroker::new(access.bootstrap.clone(), access.settings.clone(), TOPIC_DEADLINE);
     let topic = match dead_letter_topic {
         Some(topic) => topic,
@@ -95,6 +121,11 @@ pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format
     );
     let metadata = Metadata::open(access.bootstrap.clone(), access.settings.clone(), &topic);
     let partitions: Vec<usize> = (0..metadata.partitions(TOPIC_DEADLINE).await?).collect();
+    let letters_id = topics::id_of(&mut broker, &topic).await?;
+    if redrive.revive {
+        let records_max = max.unwrap_or(u64::MAX);
+        return Revive { group, letters: metadata, letters_id, records_max, is_executed: execute, format }.run().await;
+    }
     // Records that die again meanwhile get letters beyond these ends, so the command cannot run in circles.
     let ends = start_offsets(&metadata, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
     let starts_at_earliest = config_of(&mut broker, GROUP_RESOURCE, &group, OFFSET_RESET.name())
@@ -109,9 +140,17 @@ pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format
         None => None,
     };
     let read = topics::read_by(&group, &metadata).await?;
-    let rules = Rules { to, read: read.clone(), trusted: trust_topic, skips_refused: skip_refused };
 
     let bookmark = Bookmark::open(&metadata, &group, execute).await?;
+    let jobs = Jobs::new(&metadata, &group).status().await.map(Option::unwrap_or_default);
+    let jobs = match jobs.and_then(|jobs| revive::refuse_beside(&jobs, &group).map(|()| jobs)) {
+        Ok(jobs) => jobs,
+        Err(error) => {
+            bookmark.close().await;
+            return Err(error);
+        }
+    };
+    let rules = Rules { to, read: read.clone(), trusted: trust_topic, skips_refused: skip_refused, jobs, letters_id };
     let report = Report { group, dead_letter_topic: topic, is_executed: execute, ..Report::default() };
     let mut scan = Scan {
         sender: Sender::new(topics, rules, report),

@@ -18,8 +18,8 @@ pub(crate) struct Purge {
     /// Delete only the records below this offset; needs --partition
     #[arg(long, value_name = "OFFSET", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// Do not ask for confirmation, even if this deletes dead letters that were not sent back, or dead records of a
-    /// share group that have no copy in a dead letter
+    /// Do not ask for confirmation, even if this deletes scheduled records, dead letters that were not sent back, or
+    /// dead records of a share group that have no copy in a dead letter
     #[arg(long)]
     yes: bool,
 }

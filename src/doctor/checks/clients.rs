@@ -1,9 +1,10 @@
 //! Checks for consumer groups that stand still, and for transactions that hang.
 
 use crate::facts::Facts;
+use highwater_config::share::LOCK_DURATION;
 use highwater_metadata::image::groups::Group;
 use highwater_proto::admin::Severity::{Critical, Note, Warning};
-use highwater_proto::admin::{Finding, StallKind, StalledGroup};
+use highwater_proto::admin::{Finding, LedQueue, StallKind, StalledGroup};
 use highwater_text::quoting::{operand, option};
 use highwater_text::words::{counted, duration, listed};
 
@@ -22,6 +23,7 @@ pub(crate) fn groups(facts: &Facts) -> Vec<Finding> {
         let StalledGroup { name, partition, records, for_ms, .. } = stalled;
         let (time, severity) = (duration(*for_ms), if *for_ms >= STALL_WARNING_MS { Warning } else { Note });
         let finding = match stalled.kind() {
+            StallKind::NotCommitting if waits_by_design(facts, stalled) => continue,
             StallKind::NotCommitting => {
                 Finding::new(severity, format!("The group '{name}' has not moved on in {partition} for {time}."))
                     .because(format!("It lags by {} in the partitions that stand still.", counted(*records, "record")))
@@ -67,6 +69,15 @@ pub(crate) fn groups(facts: &Facts) -> Vec<Finding> {
         );
     }
     found
+}
+
+/// The start of a share group stands still while a record is deferred, and for as long as the group lets a job take.
+fn waits_by_design(facts: &Facts, stalled: &StalledGroup) -> bool {
+    let lock_ms = LOCK_DURATION.stored(facts.image.configs.own_of_group(&stalled.name)).unwrap_or(0);
+    let mut held = facts.of_nodes().flat_map(|node| &node.held_queues).filter(|led| led.group == stalled.name);
+    let is_deferred = |led: &LedQueue| led.counts.as_ref().is_some_and(|it| it.deferred > 0 && it.waiting == 0);
+    let is_share = facts.image.share_group(&stalled.name).is_some();
+    is_share && (stalled.for_ms < u64::from(lock_ms.unsigned_abs()) || held.any(is_deferred))
 }
 
 /// A group that starts or stops rebalances for each member, so only one that keeps about its size counts.

@@ -7,6 +7,7 @@ use super::requests::Committed;
 use crate::share::states::PartitionState;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::image::Image;
+use highwater_metadata::share_state::patch::ALL_OFFSETS;
 use std::sync::Arc;
 
 /// The caps for the records of one offsets partition. The default has none.
@@ -35,8 +36,7 @@ impl PositionCaps {
     ) -> PartitionState {
         if let Some(end) = self.position_max(at, partition) {
             state.start = state.start.min(end);
-            state.runs.retain(|run| run.first < end);
-            state.runs.iter_mut().for_each(|run| run.last = run.last.min(end + -1));
+            state.runs.remove(end..ALL_OFFSETS.end);
         }
         state
     }

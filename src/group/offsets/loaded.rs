@@ -6,7 +6,7 @@ use super::group_record;
 use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
 use crate::error::OffsetRecordError;
 use crate::names::Names;
-use crate::share::records as share_records;
+use crate::share::records::{self as share_records, StateKey};
 use highwater_ids::{Offset, ProducerId};
 use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,8 +114,15 @@ impl LoadedOffsets {
 
     /// Applies a record if it is a share state.
     fn apply_share_state(&mut self, at: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), OffsetRecordError> {
-        let Some((group, partition)) = share_records::decode_key(key)? else { return Ok(()) };
-        let state = value.map(share_records::decode_value).transpose()?;
+        let Some(StateKey { group, partition, slot }) = share_records::decode_key(key)? else { return Ok(()) };
+        let before = self.groups.get(group).and_then(|offsets| offsets.shares.all().get(&partition));
+        let state = match (slot, value, before) {
+            (None, None, _) => None,
+            (None, Some(value), _) => Some(share_records::decode_value(value, None)?),
+            (Some(_), Some(value), Some(before)) => Some(share_records::decode_value(value, Some(before))?),
+            // A later record holds the whole state, or has deleted it.
+            (Some(_), _, _) => return Ok(()),
+        };
         let state = state.map(|state| self.caps.share_state(at, partition, state));
         let offsets = match self.groups.get_mut(group) {
             Some(offsets) => offsets,

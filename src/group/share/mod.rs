@@ -5,11 +5,12 @@
 //! ShareGroupHeartbeat ─→ members ─→ heartbeat ─→ group ─→ rebalance ─→ assignor
 //!                                                  └─→ committer ─→ Raft
 //! Read- and WriteShareGroupState, resets, deletions ─→ state_store ─→ states ─→ records ─→ `__consumer_offsets`
+//! the start of a redrive, or its cancellation ─→ redrive ─→ state_store
 //! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `members`, `mirrored`, `state_store` and `upkeep` take locks. The other files decide without a clock or a
-//! network.
+//! Only `members`, `mirrored`, `redrive`, `state_store` and `upkeep` take locks. The other files decide without a clock
+//! or a network.
 
 mod assignor;
 #[cfg(test)]
@@ -20,6 +21,7 @@ mod members;
 mod mirrored;
 mod rebalance;
 pub mod records;
+mod redrive;
 pub mod requests;
 pub(super) mod state_store;
 pub mod states;

@@ -6,7 +6,8 @@ use crate::error::GroupError;
 use crate::limits::{Limits, refuses};
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::group_change::ShareMember;
-use highwater_metadata::share_state::StoredRun;
+use highwater_metadata::share_state::patch::Patch;
+use highwater_proto::metadata::ShareExtras;
 use highwater_telemetry::limits;
 
 /// Kafka's name of the only assignor of share groups.
@@ -76,13 +77,16 @@ pub struct Description {
     pub members: Vec<(String, ShareMember)>,
 }
 
-/// One partition of a WriteShareGroupState request. It replaces the partition's whole state.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One partition of a WriteShareGroupState request.
+#[derive(Clone, Debug, PartialEq)]
 pub struct StateWrite {
     pub partition: TopicPartition,
     pub leader_epoch: LeaderEpoch,
     pub state_epoch: i32,
     pub sequence: u64,
     pub start: Offset,
-    pub runs: Vec<StoredRun>,
+    pub patch: Patch,
+    /// The patch holds all changes since the write with this number.
+    pub base_sequence: u64,
+    pub extras: ShareExtras,
 }

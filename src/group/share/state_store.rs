@@ -15,6 +15,7 @@ use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::NO_START;
 use highwater_platform::clock;
+use highwater_proto::metadata::RedriveJob;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -39,19 +40,19 @@ impl Coordinator {
         .await
     }
 
-    /// Returns one result for each write, once the accepted ones are replicated.
+    /// Returns one result for each write, once the accepted ones are replicated. It holds the partition's redrive.
     pub async fn write_share_state(
         &self,
         group: &str,
         writes: Vec<StateWrite>,
-    ) -> Result<Vec<Result<(), GroupError>>, GroupError> {
+    ) -> Result<Vec<Result<Option<RedriveJob>, GroupError>>, GroupError> {
         self.change_states(group, |_, states, changes| {
             writes.into_iter().map(|write| states.write(write, changes)).collect()
         })
         .await
     }
 
-    async fn change_states<T>(
+    pub(super) async fn change_states<T>(
         &self,
         group: &str,
         decide: impl FnOnce(&OffsetsPartition, &ShareStates, &mut StateChanges) -> T,
@@ -169,11 +170,12 @@ impl GroupRuntime {
         if changes.is_empty() {
             changes.insert(TopicPartition::new(TopicId::default(), 0), None);
         }
-        let encoded = changes
-            .iter()
-            .map(|(id, state)| (records::encode_key(group, *id), state.as_ref().map(records::encode_value)));
-        let written = partition.log.append_encoded(partition.epoch, encoded.collect(), clock::wall_ms())?;
-        changes.into_iter().for_each(|(id, new)| state.offsets.shares.apply(id, new));
+        let mut encoded = Vec::with_capacity(changes.len());
+        for (id, next) in &mut changes {
+            records::encode(group, *id, state.offsets.shares.all().get(id), next.as_mut(), &mut encoded);
+        }
+        let written = partition.log.append_encoded(partition.epoch, encoded, clock::wall_ms())?;
+        changes.into_iter().for_each(|(id, next)| state.offsets.shares.apply(id, next.map(|next| next.state)));
         let (partition, timeout) = (partition.clone(), self.settings.commit_timeout);
         Ok(Box::pin(async move {
             let outcome = tokio::time::timeout(timeout, written.replicated).await;

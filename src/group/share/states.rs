@@ -6,14 +6,20 @@
 use super::requests::StateWrite;
 use crate::error::GroupError;
 use crate::lag::unconsumed;
+use highwater_config::share::DEFERRED_RECORDS_MAX;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
+use highwater_metadata::share_state::patch::{ALL_OFFSETS, StoredRuns};
+use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun, redrive};
+use highwater_proto::metadata::{RedriveJob, ShareExtras, Sweep};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
+/// The most runs of one state. Finished runs lie between the unfinished ones.
+const STATE_RUNS_MAX: usize = 2 * (DEFERRED_RECORDS_MAX as usize + RUNS_MAX);
+
 /// How far a share group has got in one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct PartitionState {
     /// Changes with each read and reset. A write must carry the present one.
     pub state_epoch: i32,
@@ -24,24 +30,43 @@ pub struct PartitionState {
     /// All records below this offset are finished. [`NO_START`] until the leader has chosen it.
     pub start: Offset,
     /// Ascending, and not below `start`. Records in no run are available and were never delivered.
-    pub runs: Vec<StoredRun>,
+    pub runs: StoredRuns,
+    pub extras: ShareExtras,
+    /// The partition's part of the last redrive.
+    pub job: Option<RedriveJob>,
+    /// `None` while one record holds the whole state.
+    pub(crate) sweep: Option<Sweep>,
 }
 
 impl PartitionState {
     fn at(start: Offset, state_epoch: i32) -> PartitionState {
-        PartitionState { state_epoch, leader_epoch: LeaderEpoch::NONE, sequence: 0, start, runs: Vec::new() }
+        PartitionState { state_epoch, leader_epoch: LeaderEpoch::NONE, start, ..PartitionState::default() }
+    }
+
+    /// Whether the partition's leader has work for a redrive.
+    pub fn has_open_redrive(&self) -> bool {
+        let progress = self.extras.redrive.as_ref();
+        self.job.as_ref().is_some_and(|job| redrive::is_open(job, progress))
+    }
+
+    /// Counts the records whose back-off ends after this time.
+    pub fn deferred(&self, now_ms: i64) -> u64 {
+        self.count(|run| run.state == RunState::Available && run.time_ms > now_ms)
+    }
+
+    fn count(&self, is_counted: impl Fn(&StoredRun) -> bool) -> u64 {
+        self.runs.iter().filter(|run| is_counted(run)).map(|run| run.last.0.abs_diff(run.first.0) + 1).sum()
     }
 
     /// Returns the finished records above the start.
     fn finished(&self) -> Vec<Range<Offset>> {
         let finished = self.runs.iter().filter(|run| run.state.is_finished());
-        finished.map(|run| run.first..Offset(run.last.0.saturating_add(1))).collect()
+        finished.map(StoredRun::offsets).collect()
     }
 
     /// Counts the dead records whose letters are not written yet.
     pub fn waiting_letters(&self) -> u64 {
-        let waiting = self.runs.iter().filter(|run| run.state == RunState::Archiving);
-        waiting.map(|run| run.last.0.abs_diff(run.first.0) + 1).sum()
+        self.count(|run| run.state == RunState::Archiving)
     }
 
     /// Counts the unfinished records of a log with this start and end; -1 if their number is unknown.
@@ -52,11 +77,25 @@ impl PartitionState {
     }
 }
 
+/// The next state of a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct NextState {
+    pub state: PartitionState,
+    /// The runs differ from those of the present state only within these ranges.
+    pub changed: Vec<Range<Offset>>,
+}
+
+impl NextState {
+    fn whole(state: PartitionState) -> Option<NextState> {
+        Some(NextState { state, changed: vec![ALL_OFFSETS] })
+    }
+}
+
 /// New states by partition. `None` deletes a state.
-pub(crate) type StateChanges = BTreeMap<TopicPartition, Option<PartitionState>>;
+pub(crate) type StateChanges = BTreeMap<TopicPartition, Option<NextState>>;
 
 /// Invariant: a topic has a state for each partition that it had when the group first read it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ShareStates(BTreeMap<TopicPartition, PartitionState>);
 
 impl ShareStates {
@@ -99,7 +138,7 @@ impl ShareStates {
             // The leader must see the shortened log before new records take the finished offsets.
             let unclean_epoch = image.partition(*id).and_then(|partition| partition.unclean_epoch);
             let may_be_cut = is_read(state) && unclean_epoch.is_some_and(|epoch| epoch > state.leader_epoch);
-            needs_start || may_be_cut || state.waiting_letters() > 0
+            needs_start || may_be_cut || state.has_open_redrive() || state.waiting_letters() > 0
         });
         let of_new_topics = assigned.iter().filter(|id| !self.has_topic(id.topic));
         with_work.map(|(id, _)| id).chain(of_new_topics).copied().collect()
@@ -128,26 +167,46 @@ impl ShareStates {
             None => PartitionState::at(Offset::ZERO, state_epoch),
         };
         let state = PartitionState { state_epoch, leader_epoch, sequence: 0, ..known };
-        changes.insert(partition, Some(state.clone()));
+        note(changes, partition, state.clone(), Vec::new());
         Ok(state)
     }
 
-    /// Replaces a partition's state, unless the write is fenced, late or malformed.
-    pub(crate) fn write(&self, write: StateWrite, changes: &mut StateChanges) -> Result<(), GroupError> {
-        let StateWrite { partition, leader_epoch, state_epoch, sequence, start, runs } = write;
-        if !is_well_formed(start, &runs) {
-            return Err(GroupError::InvalidRequest("the state batches are too many, overlap, or lie below the start"));
+    /// Changes a partition's state, unless the write is fenced, late or malformed. Returns the partition's redrive.
+    pub(crate) fn write(
+        &self,
+        write: StateWrite,
+        changes: &mut StateChanges,
+    ) -> Result<Option<RedriveJob>, GroupError> {
+        const MALFORMED: GroupError =
+            GroupError::InvalidRequest("the state batches are too many, overlap, or lie below the start");
+        let StateWrite { partition, leader_epoch, state_epoch, sequence, start, patch, base_sequence, extras } = write;
+        if start < Offset::ZERO || !patch.is_well_formed() || patch.runs.first().is_some_and(|run| run.first < start) {
+            return Err(MALFORMED);
         }
-        match self.newest(partition, changes) {
+        let known = match self.newest(partition, changes) {
             Some(known) if known.leader_epoch > leader_epoch => return Err(GroupError::FencedLeaderEpoch),
             Some(known) if known.state_epoch == state_epoch && known.sequence > sequence => {
                 return Err(GroupError::LateWrite);
             }
-            Some(known) if known.state_epoch == state_epoch => {}
+            // After an unclean election this log may lack writes that a patch builds on.
+            Some(known) if known.state_epoch == state_epoch && known.sequence >= base_sequence => known,
             _ => return Err(GroupError::FencedStateEpoch),
+        };
+        let mut state = PartitionState { leader_epoch, sequence, start, extras, ..known.clone() };
+        state.runs.apply(&patch, start);
+        if state.runs.len() > if patch.is_whole() { RUNS_MAX } else { STATE_RUNS_MAX } {
+            return Err(MALFORMED);
         }
-        changes.insert(partition, Some(PartitionState { state_epoch, leader_epoch, sequence, start, runs }));
-        Ok(())
+        let job = state.job.clone();
+        note(changes, partition, state, patch.ranges);
+        Ok(job)
+    }
+
+    /// Replaces the partition's redrive. Its leader finds that in the response to its next write.
+    pub(crate) fn set_job(&self, partition: TopicPartition, job: RedriveJob, changes: &mut StateChanges) {
+        if let Some(known) = self.newest(partition, changes) {
+            note(changes, partition, PartitionState { job: Some(job), ..known.clone() }, Vec::new());
+        }
     }
 
     /// Moves a partition's start, and forgets its runs. The topic has `count` partitions.
@@ -159,8 +218,13 @@ impl ShareStates {
         changes: &mut StateChanges,
     ) {
         self.begin_topic(partition.topic, count, state_epoch, changes);
-        let leader_epoch = self.0.get(&partition).map_or(LeaderEpoch::NONE, |known| known.leader_epoch);
-        changes.insert(partition, Some(PartitionState { leader_epoch, ..PartitionState::at(start, state_epoch) }));
+        let mut state = PartitionState::at(start, state_epoch);
+        if let Some(known) = self.0.get(&partition) {
+            // The letters that redrives have used stay used, and a redrive under way goes on.
+            (state.leader_epoch, state.job) = (known.leader_epoch, known.job.clone());
+            state.extras.redrive.clone_from(&known.extras.redrive);
+        }
+        changes.insert(partition, NextState::whole(state));
     }
 
     /// Deletes the states of the topics that `which` selects.
@@ -171,14 +235,15 @@ impl ShareStates {
     /// Notes the partitions of a topic that is new to the group, so that partitions added later can be told from them.
     fn begin_topic(&self, topic: TopicId, count: usize, state_epoch: i32, changes: &mut StateChanges) {
         if !self.has_topic(topic) && changes.range(partitions_of(topic)).next().is_none() {
-            let unbegun =
-                |number| (TopicPartition::new(topic, number), Some(PartitionState::at(NO_START, state_epoch)));
+            let unbegun = |number| {
+                (TopicPartition::new(topic, number), NextState::whole(PartitionState::at(NO_START, state_epoch)))
+            };
             changes.extend((0..).take(count).map(unbegun));
         }
     }
 
     fn newest<'a>(&'a self, partition: TopicPartition, changes: &'a StateChanges) -> Option<&'a PartitionState> {
-        changes.get(&partition).map_or_else(|| self.0.get(&partition), Option::as_ref)
+        changes.get(&partition).map_or_else(|| self.0.get(&partition), |next| Some(&next.as_ref()?.state))
     }
 }
 
@@ -186,10 +251,8 @@ fn partitions_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
     TopicPartition::new(topic, 0)..=TopicPartition::new(topic, i32::MAX)
 }
 
-fn is_well_formed(start: Offset, runs: &[StoredRun]) -> bool {
-    start >= Offset::ZERO
-        && runs.len() <= RUNS_MAX
-        && runs.first().is_none_or(|run| run.first >= start)
-        && runs.iter().all(|run| run.first <= run.last && run.last.0 < i64::MAX && run.delivery_count >= 0)
-        && runs.windows(2).all(|pair| pair[0].last < pair[1].first)
+/// Adds a state to the changes of one request, which may have an earlier one of the partition.
+fn note(changes: &mut StateChanges, partition: TopicPartition, state: PartitionState, mut changed: Vec<Range<Offset>>) {
+    changed.extend(changes.remove(&partition).flatten().into_iter().flat_map(|earlier| earlier.changed));
+    changes.insert(partition, Some(NextState { state, changed }));
 }

@@ -3,6 +3,7 @@
 use super::lines::{self, ItemResult};
 use super::objects::topic_name;
 use super::pending::Change;
+use crate::authorize::share_groups::redrive_in;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::configs::resource::{BROKER_LOGGER, SET};
@@ -137,6 +138,15 @@ impl Change for AlterShareGroupOffsetsRequest {
             codes.add(&topic.topic_name, topic.partitions.iter().map(|row| (row.partition_index, row.error_code)));
         }
         let of_group = || result(response.map(|response| response.error_code));
+        if let Some(redrive) = redrive_in(self) {
+            let (id, action) =
+                (redrive.id.chars().take(36).collect::<String>(), if redrive.cancels { "cancel" } else { "start" });
+            return lines::change(
+                context,
+                of_group(),
+                &|| json!({ "group": self.group_id.as_str(), "redrive": id, "action": action }),
+            );
+        }
         for topic in &self.topics {
             for asked in &topic.partitions {
                 let (group, name, partition) =

@@ -2,8 +2,10 @@
 
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, take_denied};
+use crate::errors::Code;
 use crate::handlers::configs::resource::{GROUP, TOPIC};
-use highwater_metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs};
+use highwater_config::schedule::TARGET;
+use highwater_metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs, Write};
 use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::*;
 
@@ -13,6 +15,14 @@ fn resource(resource_type: i8, name: &str) -> Resource<'_> {
         TOPIC => Resource::Topic(name),
         GROUP => Resource::Group(name),
         _ => Resource::Cluster,
+    }
+}
+
+/// Brokers write a schedule topic's records to its target without ACLs, so naming a target needs Write on it.
+pub(super) fn require_target(rights: &Rights<'_>, config: &str, value: Option<&str>) -> Result<(), Code> {
+    match value.map(str::trim).filter(|target| config == TARGET.name() && !target.is_empty()) {
+        Some(target) => rights.require(Write, Resource::Topic(target)),
+        None => Ok(()),
     }
 }
 
@@ -37,7 +47,13 @@ impl Authorize for AlterConfigsRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<AlterConfigsResponse> {
         let denied = take_denied(
             &mut self.resources,
-            |asked| rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name)),
+            |asked| {
+                rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name))?;
+                asked
+                    .configs
+                    .iter()
+                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+            },
             |asked, code| {
                 alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_resource_type(asked.resource_type)
@@ -54,7 +70,13 @@ impl Authorize for IncrementalAlterConfigsRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<IncrementalAlterConfigsResponse> {
         let denied = take_denied(
             &mut self.resources,
-            |asked| rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name)),
+            |asked| {
+                rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name))?;
+                asked
+                    .configs
+                    .iter()
+                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+            },
             |asked, code| {
                 incremental_alter_configs_response::AlterConfigsResourceResponse::default()
                     .with_resource_type(asked.resource_type)

@@ -24,7 +24,7 @@ mod partitions;
 pub(crate) mod produce;
 pub(crate) mod proof;
 mod rights;
-mod share_groups;
+pub(crate) mod share_groups;
 mod share_records;
 mod streams_groups;
 mod tokens;

@@ -1,10 +1,14 @@
 //! The permissions to join and see share groups, and to see and change their offsets.
 
 use super::rights::Rights;
-use super::verdict::{Authorize, Verdict, denial, take_denied};
+use super::verdict::{Authorize, Verdict, denial, name_of_topic, take_denied};
+use crate::errors::Code;
 use crate::handlers::operations::NOT_ASKED;
 use highwater_metadata::access::acl::Operation::{ClusterAction, Delete, Describe, Read};
+use highwater_metadata::share_state::partition_of;
+use highwater_proto::metadata::RedriveRequest;
 use highwater_security::acl::resource::Resource;
+use highwater_wire::dead_letters::REDRIVE_TAG;
 use highwater_wire::share::offsets::{self, DescribedPartition, DescribedTopic};
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -12,7 +16,8 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::*;
-use std::collections::HashMap;
+use prost::Message;
+use std::collections::{BTreeSet, HashMap};
 
 impl Authorize for ShareGroupHeartbeatRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<ShareGroupHeartbeatResponse> {
@@ -90,9 +95,23 @@ impl Authorize for offsets::DescribeShareGroupOffsetsRequest {
     }
 }
 
+/// Returns the redrive that the request starts or cancels instead of a reset. A malformed one has no id.
+pub(crate) fn redrive_in(request: &AlterShareGroupOffsetsRequest) -> Option<RedriveRequest> {
+    Some(RedriveRequest::decode(&request.unknown_tagged_fields.get(&REDRIVE_TAG)?[..]).unwrap_or_default())
+}
+
+/// A redrive needs Read on the topics of its records and of its letters. The leaders check that again at each step.
+fn require_redriven_topics(rights: &Rights<'_>, redrive: &RedriveRequest) -> Result<(), Code> {
+    let letters = redrive.partitions.iter().flat_map(|part| &part.job).flat_map(|job| &job.letters);
+    let keys = letters.map(|range| &range.partition).chain(redrive.partitions.iter().map(|part| &part.partition));
+    let topics: BTreeSet<_> = keys.filter_map(partition_of).map(|partition| partition.topic.0).collect();
+    topics.into_iter().try_for_each(|id| rights.require(Read, Resource::Topic(&name_of_topic(rights, id)?)))
+}
+
 impl Authorize for AlterShareGroupOffsetsRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<AlterShareGroupOffsetsResponse> {
-        if let Err(code) = rights.require(Read, Resource::Group(&self.group_id)) {
+        let of_redrive = |()| redrive_in(self).map_or(Ok(()), |redrive| require_redriven_topics(rights, &redrive));
+        if let Err(code) = rights.require(Read, Resource::Group(&self.group_id)).and_then(of_redrive) {
             return Verdict::Refused(AlterShareGroupOffsetsResponse::default().with_error_code(code.code()));
         }
         let denied = take_denied(

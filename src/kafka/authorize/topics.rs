@@ -1,6 +1,7 @@
 //! The rights to see, create, grow and delete topics.
 
 use super::cluster::limit_operations;
+use super::configs::require_target;
 use super::proof::{Permitted, Scope};
 use super::rights::Rights;
 use super::verdict::{Authorize, Verdict, denial, name_of_topic, take_denied};
@@ -73,7 +74,13 @@ impl Authorize for CreateTopicsRequest {
     fn authorize(&mut self, rights: &Rights<'_>) -> Verdict<CreateTopicsResponse> {
         let denied = take_denied(
             &mut self.topics,
-            |topic| rights.may_create_topic(&topic.name).then_some(()).ok_or(Code::TopicAuthorizationFailed),
+            |topic| {
+                rights.may_create_topic(&topic.name).then_some(()).ok_or(Code::TopicAuthorizationFailed)?;
+                topic
+                    .configs
+                    .iter()
+                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+            },
             |topic, code| {
                 CreatableTopicResult::default()
                     .with_name(topic.name.clone())

@@ -27,7 +27,7 @@ fn answer(correlation_id: i32) -> Outcome {
 fn with_timers(throttle: Arc<ThrottleState>, reply_bytes: Arc<Budget>) -> Shared {
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
     let timers = RequestTimers::new(ConnectionTraffic::new(peer.ip(), true), Arc::default(), peer, false);
-    Shared { throttle, reply_bytes, timers }
+    Shared { throttle, reply_bytes, timers, holds_records: Box::new(|| false) }
 }
 
 /// A served connection whose requests wait until the test lets them go on.

@@ -224,8 +224,9 @@ impl PartitionLog {
         first_and_last(records)?;
         let config = &self.config;
         for BatchAt { header, size, .. } in &records.batches {
-            // A refused marker would leave its transaction open.
-            if *size > config.max_message_bytes as usize && !header.is_control() {
+            // A refused marker would leave its transaction open, and a transfer's records were accepted long ago.
+            if *size > config.max_message_bytes as usize && !header.is_control() && !header.producer_id.is_of_transfer()
+            {
                 return Err(AppendError::TooLarge { size: *size, limit: config.max_message_bytes });
             }
             let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;

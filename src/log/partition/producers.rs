@@ -142,6 +142,14 @@ impl Producer {
                 Err(AppendError::OutOfOrderSequence { producer, given, expected: 0 })
             };
         };
+        if producer.is_of_transfer() {
+            // The sequence numbers the steps of a transfer, and may have gaps. A repeated step may have fewer records.
+            return match given.wrapping_sub(newest.first_sequence) & i32::MAX {
+                0 => Ok(Some(*newest)),
+                ahead if ahead < i32::MAX / 2 => Ok(None),
+                _ => Err(AppendError::OutOfOrderSequence { producer, given, expected: newest.first_sequence }),
+            };
+        }
         let last_sequence = header.last_sequence();
         if let Some(original) =
             self.batches().iter().find(|b| b.first_sequence == given && b.last_sequence == last_sequence)
@@ -325,28 +333,29 @@ impl Producers {
         self.producers.insert(id, producer);
     }
 
-    /// Forgets producers silent for longer than `expiration_ms`, unless a transaction of theirs is open.
+    /// Forgets producers silent for longer than `expiration_ms`, unless a transaction of theirs is open. Transfers
+    /// stay, because a step may be repeated after any time.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         if expiration_ms > 0 {
-            let expired = self
-                .producers
-                .extract_if(|_, p| p.open_transaction.is_none() && now_ms.saturating_sub(p.seen_ms) > expiration_ms);
+            let expired = self.producers.extract_if(|id, p| {
+                p.open_transaction.is_none() && now_ms.saturating_sub(p.seen_ms) > expiration_ms && !id.is_of_transfer()
+            });
             self.forgotten_markers_end =
                 expired.map(|(_, p)| p.markers_end).fold(self.forgotten_markers_end, Offset::max);
         }
     }
 
     /// Forgets the producers that were silent for longest. Those with an open transaction stay, because its end must
-    /// find them.
+    /// find them. Transfers go last.
     pub(crate) fn forget_longest_silent(&mut self, count: usize) {
-        let mut silent: Vec<(i64, ProducerId)> = self
+        let mut silent: Vec<(bool, i64, ProducerId)> = self
             .producers
             .iter()
             .filter(|(_, p)| p.open_transaction.is_none())
-            .map(|(id, p)| (p.seen_ms, *id))
+            .map(|(id, p)| (id.is_of_transfer(), p.seen_ms, *id))
             .collect();
         silent.sort_unstable();
-        for (_, id) in silent.into_iter().take(count) {
+        for (_, _, id) in silent.into_iter().take(count) {
             self.forgotten_markers_end = self.markers_end(id);
             self.producers.remove(&id);
         }

@@ -27,6 +27,7 @@ mod persistent;
 pub mod recoveries;
 pub mod recovering;
 mod root;
+pub mod schedules;
 mod share_groups;
 pub mod tiers;
 pub mod topics;

@@ -2,8 +2,9 @@
 
 use super::groups::Group;
 use super::root::Image;
-use crate::group_change::GroupHeader;
+use crate::group_change::{GroupHeader, GroupMember};
 use highwater_config::share::{ShareDefaults, ShareSettings};
+use highwater_ids::TopicPartition;
 
 /// A share group as it is committed.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +17,15 @@ pub struct ShareGroupView<'a> {
 impl ShareGroupView<'_> {
     pub fn has_member(&self, id: &str) -> bool {
         self.group.members.contains_key(id)
+    }
+
+    /// Returns the partitions of a member.
+    pub fn assigned(&self, id: &str) -> impl Iterator<Item = TopicPartition> {
+        let member = self.group.members.get(id).map(|member| &**member);
+        let assigned = if let Some(GroupMember::Share(member)) = member { Some(&member.assigned) } else { None };
+        let topics = assigned.into_iter().flatten();
+        topics
+            .flat_map(|(topic, partitions)| partitions.iter().map(|partition| TopicPartition::new(*topic, *partition)))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::error::SyncError;
 use crate::source::client::{Source, Target};
 use highwater_config::node::NodeConfig;
-use highwater_config::{schemas, topic};
+use highwater_config::{schedule, schemas, topic};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -144,6 +144,10 @@ pub fn changes(image: &Image, topic: &str, plan: &ConfigPlan) -> BTreeMap<String
 fn is_local(name: &str, has_schemas: bool) -> bool {
     if schemas::is_topic_config(name) {
         return !has_schemas;
+    }
+    if schedule::is_topic_config(name) {
+        // A promotion pauses the source's schedule, and the copy must then run.
+        return name == schedule::PAUSED.name();
     }
     [topic::MIN_INSYNC_REPLICAS.name(), topic::UNCLEAN_LEADER_ELECTION.name()].contains(&name)
         || name.ends_with(".throttled.replicas")

@@ -19,7 +19,7 @@ const STEP_BYTES: u64 = 1 << 20;
 
 impl Partition {
     /// Raises a suspicion: a record at `offset` or soon after it could not be read, or a follower refused it.
-    pub(crate) fn suspect(&self, offset: Offset) {
+    pub fn suspect(&self, offset: Offset) {
         let now = clock::now();
         self.update(|state, actions| state.integrity.suspect(offset, now, actions));
     }

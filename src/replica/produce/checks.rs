@@ -1,11 +1,14 @@
 //! Checks a producer's bytes before they are appended.
 
-use super::topic_rules::ProduceRules;
+use super::topic_rules::{ProduceRules, ScheduleRules};
 use bytes::Bytes;
-use highwater_records::batch::BatchHeader;
+use highwater_records::batch::{BatchHeader, HEADER_BYTES};
+use highwater_records::builder::RECORD_START_BYTES_MAX;
 use highwater_records::compression::Compression;
+use highwater_records::due::{DueError, due_ms};
 use highwater_records::error::RecordError;
-use highwater_records::inspect::{Inspected, RecordRules, Rejected, inspect};
+use highwater_records::inspect::{Inspected, REJECTED_MAX, RecordRules, Rejected, Rejection, inspect};
+use highwater_records::record::{Record, Records};
 use highwater_records::validate::ValidBatches;
 
 /// The most decompressed bytes of a batch that is compressed anew with another codec. All of them are held in memory.
@@ -32,6 +35,8 @@ pub enum Refusal {
     TooLarge { size: usize, limit: usize },
     #[error("the batches of this request are too large together once decompressed; send fewer in one request")]
     RequestTooLarge,
+    #[error("the batch has a producer id that only brokers may use")]
+    ReservedProducer,
     /// The topic refuses some records, and so the whole batch, as in Kafka. The answer names the records.
     #[error("the topic refuses the batch, because it has {}; the first is record {}: {}",
         highwater_text::words::counted(*.count as u64, "invalid record"), .first.index, .first.reason)]
@@ -58,6 +63,8 @@ pub struct UncheckedRecords {
     pub bytes: Bytes,
     pub rules: ProduceRules,
     pub now_ms: i64,
+    /// The request came in on the replica listener.
+    pub is_from_broker: bool,
 }
 
 impl UncheckedRecords {
@@ -74,12 +81,17 @@ impl UncheckedRecords {
 
     /// Works like [`UncheckedRecords::prepare`], but reads at most `decompressed_max` bytes of a compressed batch.
     pub fn prepare_within(&self, decompressed_max: usize) -> Result<ValidBatches, Refusal> {
-        let UncheckedRecords { version, bytes, rules, now_ms } = self;
+        let UncheckedRecords { version, bytes, rules, now_ms, is_from_broker } = self;
         let batches = ValidBatches::from_client(bytes.clone())?;
         // Only one batch is taken: an append answers with one offset, and a producer's sequence is judged by its
         // newest batch.
         if batches.batches.len() != 1 {
             return Err(Refusal::Batches(batches.batches.len()));
+        }
+        // The records of a transfer were checked when they entered the cluster. A refusal would stop it for ever.
+        let is_transfer = batches.headers().any(|header| header.producer_id.is_of_transfer());
+        if is_transfer {
+            return if *is_from_broker { in_topics_codec(batches, rules) } else { Err(Refusal::ReservedProducer) };
         }
         // Checked before anything is decompressed. The log checks the size again if the batch is compressed anew.
         let (size, limit) = (batches.largest_batch(), rules.batch_bytes_max);
@@ -96,11 +108,33 @@ impl UncheckedRecords {
         if let Some(refusal) = Refusal::of_records(rejected_count, rejected) {
             return Err(refusal);
         }
-        let batches = batches.with_max_timestamp(max_timestamp_ms)?;
-        match rules.compression {
-            Some(codec) => Ok(batches.recompressed(codec, rules.compression_level, RECODED_BYTES_MAX)?),
-            None => Ok(batches),
+        if let Some(schedule) = &rules.schedule {
+            self.check_due_times(&Records::open(&batches.bytes, decompressed_max.min(RECODED_BYTES_MAX))?, schedule)?;
         }
+        in_topics_codec(batches.with_max_timestamp(max_timestamp_ms)?, rules)
+    }
+
+    fn check_due_times(&self, records: &Records<'_>, schedule: &ScheduleRules) -> Result<(), Refusal> {
+        let check = |record: &Record<'_>| {
+            let timestamp_ms = if self.rules.is_append_time { self.now_ms } else { record.timestamp_ms };
+            let delay_ms = due_ms(record, timestamp_ms)?.map_or(0, |due_ms| due_ms.saturating_sub(self.now_ms));
+            let bytes = HEADER_BYTES + RECORD_START_BYTES_MAX + record.content().len();
+            if delay_ms > schedule.delay_max_ms {
+                Err(DueError::TooLate { delay_ms, max_ms: schedule.delay_max_ms })
+            } else if bytes > schedule.target_batch_bytes_max {
+                Err(DueError::TooLarge { bytes, max: schedule.target_batch_bytes_max })
+            } else {
+                Ok(())
+            }
+        };
+        let (mut count, mut rejected) = (0, Vec::new());
+        for (index, record) in (0..).zip(records) {
+            if let Err(error) = check(&record?) {
+                count += 1;
+                rejected.extend((count <= REJECTED_MAX).then_some(Rejected { index, reason: Rejection::Due(error) }));
+            }
+        }
+        Refusal::of_records(count, rejected).map_or(Ok(()), Err)
     }
 
     /// Estimates the highest cost of preparing, where each byte to decompress counts as one. Only the header is read,
@@ -134,6 +168,13 @@ const PLAIN_BYTES_WEIGHT: usize = 128;
 const RECODING_WEIGHT: usize = 8;
 /// The same at the highest levels of `compression.zstd.level` and its like.
 const SLOW_RECODING_WEIGHT: usize = 1_000;
+
+fn in_topics_codec(batches: ValidBatches, rules: &ProduceRules) -> Prepared {
+    match rules.compression {
+        Some(codec) => Ok(batches.recompressed(codec, rules.compression_level, RECODED_BYTES_MAX)?),
+        None => Ok(batches),
+    }
+}
 
 fn record_rules(rules: &ProduceRules, now_ms: i64) -> RecordRules {
     let (oldest_ms, newest_ms) = if rules.is_append_time {

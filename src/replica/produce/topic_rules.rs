@@ -1,7 +1,9 @@
 //! Holds the topic configs that a produce must obey. They are resolved once and kept until a config changes.
 
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::schedule::DELAY_MAX;
 use highwater_config::schemas::Validation;
+use highwater_config::topic::TopicConfig;
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
@@ -29,12 +31,25 @@ pub struct ProduceRules {
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
     pub schemas: Validation,
+    /// `None` unless this is a schedule topic.
+    pub schedule: Option<ScheduleRules>,
+}
+
+/// The further rules of a schedule topic. Its records must also fit its target, which cannot refuse them later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScheduleRules {
+    pub delay_max_ms: i64,
+    pub target_batch_bytes_max: usize,
+    /// The rules' `schemas` are those of this topic.
+    pub schemas_of: Option<TopicId>,
 }
 
 /// The overrides from which rules were resolved. The rules hold as long as these are the same.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Overrides {
     topic: OrdMap<String, String>,
+    /// The target of a schedule topic.
+    target: Option<(TopicId, OrdMap<String, String>)>,
     broker: OrdMap<String, String>,
     all_brokers: OrdMap<String, String>,
 }
@@ -80,13 +95,36 @@ impl TopicRules {
 fn overrides(image: &Image, topic: &Topic, me: BrokerId) -> Overrides {
     Overrides {
         topic: image.configs.of_topic(&topic.name),
+        target: target_of(image, topic).map(|target| (target.id, image.configs.of_topic(&target.name))),
         broker: image.configs.of(&ConfigResource::Broker(me)),
         all_brokers: image.configs.of(&ConfigResource::BrokerDefault),
     }
 }
 
+fn target_of<'a>(image: &'a Image, topic: &Topic) -> Option<&'a Topic> {
+    Some(image.topic_by_name(image.schedule_target(&topic.name)?)?)
+}
+
 fn resolve(image: &Image, topic: &Topic, config: &BrokerConfigs, me: BrokerId) -> ProduceRules {
-    let topic = ConfigLayers::new(&image.configs, config, me).topic_config(&topic.name);
+    let layers = ConfigLayers::new(&image.configs, config, me);
+    let own = plain_rules(&layers.topic_config(&topic.name));
+    if image.schedule_target(&topic.name).is_none() {
+        return own;
+    }
+    // While the target is missing, the records wait for a topic with the same rules as this one.
+    let target = target_of(image, topic);
+    let of_target = target.map_or(own, |target| plain_rules(&layers.topic_config(&target.name)));
+    let schemas_of = target.map(|target| target.id).filter(|_| of_target.schemas.is_on());
+    let delay_max_ms = DELAY_MAX.stored_or_default(image.configs.own(&ConfigResource::Topic(topic.name.clone())));
+    ProduceRules {
+        keys_required: of_target.keys_required,
+        schemas: if schemas_of.is_some() { of_target.schemas } else { own.schemas },
+        schedule: Some(ScheduleRules { delay_max_ms, target_batch_bytes_max: of_target.batch_bytes_max, schemas_of }),
+        ..own
+    }
+}
+
+fn plain_rules(topic: &TopicConfig) -> ProduceRules {
     ProduceRules {
         keys_required: topic.compact,
         // The value `producer` names no codec and gives `None`.
@@ -97,6 +135,7 @@ fn resolve(image: &Image, topic: &Topic, config: &BrokerConfigs, me: BrokerId) -
         timestamp_before_max_ms: topic.timestamp_before_max_ms,
         timestamp_after_max_ms: topic.timestamp_after_max_ms,
         schemas: topic.schemas,
+        schedule: None,
     }
 }
 
@@ -118,6 +157,7 @@ mod tests {
         let topic = Topic { id: TopicId::default(), name: "orders".into(), partitions: Default::default() };
         let plain = ProduceRules {
             schemas: Default::default(),
+            schedule: None,
             keys_required: false,
             compression: None,
             compression_level: None,

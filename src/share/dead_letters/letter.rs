@@ -4,6 +4,7 @@ use crate::types::{DeadRun, DeathCause};
 use bytes::Bytes;
 use highwater_ids::{Offset, TopicId};
 use highwater_records::builder::BatchBuilder;
+use highwater_records::record::Record;
 use highwater_wire::dead_letters::{
     DELIVERY_COUNT_HEADER, GROUP_HEADER, MESSAGE_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER,
 };
@@ -36,12 +37,16 @@ impl DeadRecord {
 
 /// The key and value of a source record. Both are absent if the letter gets no copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Payload {
+pub(crate) struct Payload {
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
 }
 
 impl Payload {
+    pub(crate) fn of(record: &Record<'_>) -> Payload {
+        Payload { key: record.key.map(Bytes::copy_from_slice), value: record.value.map(Bytes::copy_from_slice) }
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.key.iter().chain(&self.value).map(Bytes::len).sum()
     }
@@ -49,7 +54,7 @@ impl Payload {
 
 /// The share partition that letters come from.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin<'a> {
+pub(crate) struct Origin<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub topic_id: TopicId,
@@ -57,13 +62,23 @@ pub(super) struct Origin<'a> {
 }
 
 impl Origin<'_> {
-    /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one.
+    /// Returns the offset of the dead record, if `letter` is about a record of this share partition.
+    pub(crate) fn offset_in(&self, letter: &Record<'_>) -> Option<Offset> {
+        let header = |name| str::from_utf8(letter.headers().find(|(key, _)| *key == name)?.1?).ok();
+        let is_own = header(GROUP_HEADER)? == self.group
+            && header(PARTITION_HEADER)?.parse() == Ok(self.partition)
+            && header(TOPIC_ID_HEADER)?.parse() == Ok(self.topic_id.0);
+        header(OFFSET_HEADER)?.parse().ok().filter(|offset| is_own && *offset >= 0).map(Offset)
+    }
+
+    /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one. A repeated step
+    /// `takes_all`, also if the limit has been lowered since.
     ///
-    /// A payload that fits into no batch is left out, because the topic would refuse its letter for ever.
-    pub(crate) fn batch<'p>(
+    /// A payload that fits into no batch is left out, because consumers of the topic rely on its limit.
+    pub(super) fn batch<'p>(
         &self,
         letters: impl Iterator<Item = (&'p DeadRecord, Payload)>,
-        bytes_max: usize,
+        (bytes_max, takes_all): (usize, bool),
         now_ms: i64,
     ) -> BatchBuilder {
         let (mut batch, partition) = (BatchBuilder::new(), self.partition.to_string());
@@ -81,7 +96,7 @@ impl Origin<'_> {
             ];
             let headers_bytes: usize = headers.iter().map(|(key, value)| key.len() + value.len()).sum();
             if batch.size() + RECORD_OVERHEAD_MAX + headers_bytes + payload.size() > bytes_max {
-                if !batch.is_empty() {
+                if !batch.is_empty() && !takes_all {
                     break;
                 }
                 payload = Payload::default();
@@ -105,7 +120,7 @@ mod tests {
         let run = DeadRun { offsets: Offset(7)..Offset(99), delivery_count: 2, cause: DeathCause::Rejected };
         let records: Vec<_> = DeadRecord::all_of(&run).collect();
         let payloads = value_bytes.iter().map(|size| Payload { key: None, value: Some(vec![0; *size].into()) });
-        ORIGIN.batch(records.iter().zip(payloads), bytes_max, 1_000).build().unwrap()
+        ORIGIN.batch(records.iter().zip(payloads), (bytes_max, false), 1_000).build().unwrap()
     }
 
     fn value_sizes(batch: &[u8]) -> Vec<Option<usize>> {

@@ -5,13 +5,13 @@
 //!    ├→ target: the group's dead-letter topic, and whether it may be used
 //!    ├→ originals: keys and values from the source partition, if the group copies them
 //!    ├→ letter: Kafka's headers, and batches that fit the topic
-//!    └→ Produce with acks=all, to the replica listener of the dead-letter partition's leader
+//!    └→ `transfer`: appends the batch exactly once
 //! ```
 //!
-//! A record stays in the state "archiving" until its letter is replicated. So a letter may be written twice, but is
-//! never lost.
+//! A record stays in the state "archiving" until its letter is replicated. So a letter is never lost. Below
+//! feature level 5 there are no transfers, and it may be written twice.
 
 pub(crate) mod letter;
 mod originals;
 pub mod target;
-pub mod writer;
+pub(crate) mod writer;

@@ -48,6 +48,8 @@ pub enum TargetError {
     Compacted(String),
     #[error("the dead-letter topic '{0}' is a mirror; promote it, or choose another in {DEAD_LETTER_TOPIC}")]
     Mirror(String),
+    #[error("the dead-letter topic '{0}' is a schedule topic; choose another in {DEAD_LETTER_TOPIC}")]
+    Schedule(String),
 }
 
 impl Target {
@@ -75,6 +77,9 @@ impl Target {
         }
         if image.mirrors.is_read_only(topic.id) {
             return Err(TargetError::Mirror(name));
+        }
+        if image.schedule_target(&name).is_some() {
+            return Err(TargetError::Schedule(name));
         }
         let config = layers.topic_config(&name);
         if config.compact {

@@ -3,129 +3,133 @@
 use super::letter::{DeadRecord, Origin, Payload};
 use super::originals;
 use super::target::{Target, TargetError, TargetTopic};
-use crate::types::{DeadLetterSink, DeadRecords, LetterOutcome};
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use highwater_client::inter_broker::{PeerError, Peers};
+use crate::error::ShareError;
+use crate::partition::SharePartition;
+use crate::transfer::{self, SendError, Series};
+use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
-use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
-use highwater_metadata::quorum::Quorum;
+use highwater_metadata::levels::Feature;
 use highwater_platform::{clock, threads};
-use highwater_records::error::RecordError;
+use highwater_proto::metadata::Transfer;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
-use highwater_wire::error_code::{self, ErrorCode};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-/// These versions name the topic by id, so letters never reach a recreated topic that was not checked.
-const PRODUCE_VERSIONS: RangeInclusive<i16> = 13..=13;
-const ACKS_ALL: i16 = -1;
-const REPLICATION_TIMEOUT_MS: i32 = 5_000;
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most records in one batch.
+const RECORDS_MAX: i64 = 500;
 /// The most batches under way on one broker.
 const BATCHES_MAX: usize = 32;
 /// The most threads that read source records. Each may hold one decompressed batch.
 const READS_MAX: usize = 2;
 const PAUSE: Duration = Duration::from_millis(100);
-const RETRIES_MAX: u32 = 300;
 
 /// Writes the dead letters of one broker.
-pub struct DeadLetterWriter {
+pub(crate) struct DeadLetterWriter {
     node: Arc<NodeConfig>,
-    quorum: Quorum,
     controller: Arc<dyn ControllerChannel>,
-    peers: Peers,
+    peers: Arc<Peers>,
     batches: Semaphore,
     reads: Arc<Semaphore>,
 }
 
 #[derive(Debug, thiserror::Error)]
-enum WriteError {
+pub(crate) enum WriteError {
     #[error(transparent)]
     Target(#[from] TargetError),
     #[error("cannot create the dead-letter topic: {0}")]
     Create(String),
     #[error("cannot read the source records: {0}")]
     Read(#[from] PartitionError),
+    #[error("cannot append to the dead-letter topic: {0}")]
+    Send(#[from] SendError),
     #[error(transparent)]
-    Batch(#[from] RecordError),
-    #[error("partition {0} of the dead-letter topic has no leader")]
-    NoLeader(i32),
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error("the leader of the dead-letter partition refuses the letters with {0}")]
-    Refused(String),
-    /// No failure: the records need no letters any more.
-    #[error("{0}")]
-    Needless(&'static str),
+    Closed(#[from] ShareError),
     #[error("the broker is stopping")]
     Stopping,
 }
 
-impl DeadLetterSink for DeadLetterWriter {
-    fn write(&self, dead: DeadRecords) -> BoxFuture<'_, Result<LetterOutcome, String>> {
-        Box::pin(async move { self.write_all(&dead).await.map_err(|error| error.to_string()) })
-    }
+pub(crate) enum Outcome {
+    /// Some letters are written, or the next attempt can write them.
+    Progress,
+    /// This many records are finished without letters, for this reason.
+    GivenUp(u64, &'static str),
 }
 
 impl DeadLetterWriter {
-    pub fn new(node: Arc<NodeConfig>, quorum: Quorum, controller: Arc<dyn ControllerChannel>) -> DeadLetterWriter {
-        let peers = Peers::of(quorum.clone());
+    pub(crate) fn new(
+        node: Arc<NodeConfig>,
+        peers: Arc<Peers>,
+        controller: Arc<dyn ControllerChannel>,
+    ) -> DeadLetterWriter {
         let (batches, reads) = (Semaphore::new(BATCHES_MAX), Arc::new(Semaphore::new(READS_MAX)));
-        DeadLetterWriter { node, quorum, controller, peers, batches, reads }
+        DeadLetterWriter { node, controller, peers, batches, reads }
     }
 
-    /// Returns once all in-sync replicas have a letter for each record, or once the group needs none any more.
-    async fn write_all(&self, dead: &DeadRecords) -> Result<LetterOutcome, WriteError> {
-        let records: Vec<DeadRecord> = dead.runs.iter().flat_map(DeadRecord::all_of).collect();
-        let (mut done, mut failures) = (0, 0);
-        while done < records.len() {
-            match self.attempt(dead, &records[done..]).await {
-                Ok(count) => done += count,
-                Err(WriteError::Needless(reason)) => return Ok(LetterOutcome::GivenUp(reason)),
-                // After an error the caller begins again with the first record, which would repeat letters.
-                Err(_) if done > 0 && failures < RETRIES_MAX => {
-                    failures += 1;
-                    sleep(PAUSE).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(LetterOutcome::Written)
-    }
-
-    /// Writes one batch. Returns how many of the first `records` are done.
-    async fn attempt(&self, dead: &DeadRecords, records: &[DeadRecord]) -> Result<usize, WriteError> {
+    /// Writes one batch of letters, and finishes their records once all in-sync replicas have it.
+    pub(crate) async fn write(&self, share: &SharePartition, series: &mut Series) -> Result<Outcome, WriteError> {
+        let (last, dead, confirmation) = share.update(|state| {
+            let last = state.machine.extras().letters.clone();
+            let under_way = last.iter().flat_map(transfer::offsets_of).filter_map(|at| state.machine.archiving_at(at));
+            let dead = Some(under_way.collect::<Vec<_>>()).filter(|dead| !dead.is_empty());
+            (last, dead.ok_or_else(|| state.machine.archiving(RECORDS_MAX)), share.confirmation(state))
+        });
+        // A record gets a letter only once no leader can deliver it again.
+        confirmation.stored().await?;
+        let (Ok(runs) | Err(runs)) = &dead;
+        let mut records: Vec<DeadRecord> = runs.iter().flat_map(DeadRecord::all_of).collect();
         let _turn = self.batches.acquire().await.map_err(|_| WriteError::Stopping)?;
-        let (image, group, source) = (self.quorum.image(), &*dead.group, dead.source.id);
-        let target =
-            Target::of(&image, group).ok_or(WriteError::Needless("the group's dead-letter topic was unset"))?;
-        let source_topic = image.topic(source.topic).ok_or(WriteError::Needless("their topic was deleted"))?;
-        // A group that reads its own dead-letter topic would otherwise write letters about letters for ever.
-        if source_topic.name == target.topic {
-            return Err(WriteError::Needless("they are records of the dead-letter topic itself"));
-        }
-        let TargetTopic::Ready { topic, batch_bytes_max } = target.check(&image, &self.node)? else {
-            return self.create(target.topic).await.map(|()| 0);
+        let (image, group, source) = (self.peers.image(), &*share.group, &share.source);
+        let give_up = |reason| {
+            finish(share, &records, false);
+            Ok(Outcome::GivenUp(records.len() as u64, reason))
         };
+        let target = match Target::of(&image, group) {
+            None => return give_up("the group's dead-letter topic was unset"),
+            Some(_) if image.topic(source.id.topic).is_none() => return give_up("their topic was deleted"),
+            // A group that reads its own dead-letter topic would otherwise write letters about letters for ever.
+            Some(target) if *source.topic == target.topic => {
+                return give_up("they are records of the dead-letter topic itself");
+            }
+            Some(target) => target,
+        };
+        let TargetTopic::Ready { topic, batch_bytes_max } = target.check(&image, &self.node)? else {
+            return self.create(target.topic).await.map(|()| Outcome::Progress);
+        };
+        let repeated = last.clone().filter(|last| dead.is_ok() && transfer::goes_to(last, topic.id));
+        let read_max = if repeated.is_some() { usize::MAX } else { batch_bytes_max };
         let payloads = match target.copies_records {
-            true => self.read_originals(dead.source.clone(), records, batch_bytes_max).await?,
+            true => self.read_originals(source.clone(), &records, read_max).await?,
             false => vec![Payload::default(); records.len()],
         };
-        let origin = Origin { group, topic: &source_topic.name, topic_id: source.topic, partition: source.partition };
-        let batch = origin.batch(records.iter().zip(payloads), batch_bytes_max, clock::wall_ms());
-        let count = batch.len();
-        self.append(&topic, source.partition, batch.build()?).await?;
-        Ok(count)
+        let origin = Origin { group, topic: &source.topic, topic_id: source.id.topic, partition: source.id.partition };
+        let batch = origin.batch(records.iter().zip(payloads), (batch_bytes_max, repeated.is_some()), clock::wall_ms());
+        records.truncate(batch.len());
+        // Kafka chooses the same partition.
+        let count = i32::try_from(topic.partitions.len().max(1)).unwrap_or(i32::MAX);
+        let partition = TopicPartition::new(topic.id, source.id.partition % count);
+        let offsets = || records.iter().map(|record| record.offset);
+        if !image.allows(Feature::Jobs) {
+            transfer::produce(&self.peers, partition, batch.build().map_err(SendError::from)?).await?;
+            finish(share, &records, true);
+            return Ok(Outcome::Progress);
+        }
+        let step = match repeated {
+            Some(step) => step,
+            None => store(share, series.next(last.as_ref(), partition, offsets())).await?,
+        };
+        match series.send(&self.peers, &step, batch).await {
+            Err(SendError::Overtaken) => drop(store(share, series.next(None, partition, offsets())).await?),
+            sent => sent.map(|()| finish(share, &records, true))?,
+        }
+        Ok(Outcome::Progress)
     }
 
     async fn create(&self, name: String) -> Result<(), WriteError> {
@@ -163,23 +167,23 @@ impl DeadLetterWriter {
         });
         Ok(read.await.map_err(|_| WriteError::Stopping)??)
     }
+}
 
-    /// Appends to the partition that Kafka would choose. This broker's own partitions take the same path.
-    async fn append(&self, topic: &Topic, source_partition: i32, batch: Bytes) -> Result<(), WriteError> {
-        let index = source_partition % i32::try_from(topic.partitions.len().max(1)).unwrap_or(i32::MAX);
-        let leader = self.quorum.image().partition(TopicPartition::new(topic.id, index)).and_then(|found| found.leader);
-        let partition = PartitionProduceData::default().with_index(index).with_records(Some(batch));
-        let data = TopicProduceData::default().with_topic_id(topic.id.0).with_partition_data(vec![partition]);
-        let request = ProduceRequest::default()
-            .with_transactional_id(None)
-            .with_acks(ACKS_ALL)
-            .with_timeout_ms(REPLICATION_TIMEOUT_MS)
-            .with_topic_data(vec![data]);
-        let response = self.peers.call(leader.ok_or(WriteError::NoLeader(index))?, PRODUCE_VERSIONS, &request).await?;
-        let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
-        match result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code) {
-            0 => Ok(()),
-            code => Err(WriteError::Refused(error_code::name_or_unknown(code))),
+async fn store(share: &SharePartition, step: Transfer) -> Result<Transfer, ShareError> {
+    let confirmation = share.update(|state| {
+        state.machine.change_extras().letters = Some(step.clone());
+        share.confirmation(state)
+    });
+    confirmation.stored().await.map(|()| step)
+}
+
+/// Finishes the records, and ends their step in the same write.
+fn finish(share: &SharePartition, records: &[DeadRecord], has_letters: bool) {
+    share.update(|state| {
+        records.iter().for_each(|record| state.machine.archive(record.offset..record.offset + 1, has_letters));
+        if let Some(step) = &mut state.machine.change_extras().letters {
+            step.offsets.clear();
         }
-    }
+        state.wake_one();
+    });
 }

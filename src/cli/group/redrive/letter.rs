@@ -4,11 +4,11 @@ use bytes::Bytes;
 use highwater_client::consumer::ReceivedRecord;
 use highwater_client::producer::RecordToSend;
 use highwater_metadata::topic_names::check_name;
-use highwater_wire::dead_letters::{GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER};
+use highwater_wire::dead_letters::{
+    GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER, TOPIC_HEADER,
+    TOPIC_ID_HEADER,
+};
 use std::fmt;
-
-const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";
-const REDRIVE_OFFSET_HEADER: &str = "__dlq.redrive.offset";
 
 /// The place of a dead record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

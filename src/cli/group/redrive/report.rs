@@ -21,6 +21,8 @@ pub(crate) struct Report {
     pub has_unread: bool,
     /// Letters that repeat an earlier one.
     pub duplicates: u64,
+    /// Letters that a job with `--revive` has used.
+    pub revived: u64,
     /// Letters whose record or topic is gone.
     pub missing: u64,
     /// Records of the dead-letter topic that are no letters of this group.
@@ -137,6 +139,7 @@ impl Report {
         let skipped = [
             (self.missing, "letters whose record or topic is gone"),
             (self.refused, "letters that were refused"),
+            (self.revived, "letters whose records were revived"),
             (self.duplicates, "letters that repeat an earlier one"),
             (self.foreign, "records that are no letters of this group"),
         ];
@@ -162,7 +165,7 @@ impl Report {
             "group": self.group, "dead_letter_topic": self.dead_letter_topic, "executed": self.is_executed,
             "interrupted": self.is_interrupted, "sent": self.sent(), "duplicates": self.duplicates,
             "refused": self.refused, "complete": !self.has_unread, "deleted": self.deleted,
-            "waiting_dead_letters": self.waiting,
+            "waiting_dead_letters": self.waiting, "revived": self.revived,
             "missing": self.missing, "foreign": self.foreign, "topics": self.topics.iter().map(topic).collect::<Value>(),
         })
     }

@@ -3,6 +3,7 @@
 //! Each letter is checked before its record is queued. So a letter that cannot be sent ends a step exactly before
 //! itself, and the next run repeats nothing.
 
+use super::jobs::{Status, Use};
 use super::letter::{Letter, Original, SourcePlace};
 use super::originals::Originals;
 use super::report::Report;
@@ -11,6 +12,7 @@ use crate::output;
 use anyhow::{Context, bail};
 use highwater_client::consumer::ReceivedRecord;
 use highwater_client::producer::{Acks, Options, Producer, RecordToSend};
+use highwater_ids::{TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,9 @@ pub(crate) struct Rules {
     /// The topics whose letters need no check of their origin.
     pub trusted: Vec<String>,
     pub skips_refused: bool,
+    /// Tells the letters that a job has used, and the id of their topic.
+    pub jobs: Status,
+    pub letters_id: TopicId,
 }
 
 pub(crate) struct Sender {
@@ -133,6 +138,11 @@ impl Sender {
             self.report.foreign += 1;
             return Ok(true);
         };
+        let place = TopicPartition::new(self.rules.letters_id, partition.try_into()?);
+        if self.rules.jobs.use_of(&letter, record, place) == Use::Used {
+            self.report.revived += 1;
+            return Ok(true);
+        }
         if self.seen.contains(&letter.source) {
             self.report.duplicates += 1;
             return Ok(true);

@@ -21,7 +21,7 @@ use std::time::Duration;
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const METADATA_VERSION: i16 = 12;
 const SHARE_OFFSETS_VERSION: i16 = 0;
-const TOPIC_RESOURCE: i8 = 2;
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
 const DEADLINE: Duration = Duration::from_secs(30);
 /// The most topics that are kept. Each has a connection, and letters may name any number.
 const KEPT_MAX: usize = 100;
@@ -75,16 +75,20 @@ impl Topics {
         let limit = config_of(&mut self.broker, TOPIC_RESOURCE, name, MAX_MESSAGE_BYTES.name()).await?;
         let metadata = Metadata::open(self.access.bootstrap.clone(), self.access.settings.clone(), name);
         let partitions = metadata.partitions(DEADLINE).await?;
-        let response = self.broker.call(METADATA_VERSION, &metadata_of_topics([name])).await?;
-        let id = response.topics.first().map(|topic| topic.topic_id).filter(|id| !id.is_nil());
         Ok(Some(OpenTopic {
             metadata,
-            id: TopicId(id.with_context(|| format!("the broker names no id of topic '{name}'"))?).to_string(),
+            id: id_of(&mut self.broker, name).await?.to_string(),
             partitions,
             is_compacted: policy.contains("compact"),
             batch_bytes_max: limit.and_then(|limit| limit.parse().ok()).unwrap_or(usize::MAX),
         }))
     }
+}
+
+pub(crate) async fn id_of(broker: &mut AnyBroker, name: &str) -> anyhow::Result<TopicId> {
+    let response = broker.call(METADATA_VERSION, &metadata_of_topics([name])).await?;
+    let id = response.topics.first().map(|topic| topic.topic_id).filter(|id| !id.is_nil());
+    Ok(TopicId(id.with_context(|| format!("the broker names no id of topic '{name}'"))?))
 }
 
 /// Returns the topics in which a share group has offsets. `metadata` may be that of any topic.

@@ -9,6 +9,7 @@ use crate::share::requests::{Heartbeat, StateWrite};
 use crate::share::states::PartitionState;
 use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_metadata::share_state::patch::Patch;
 use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
 use highwater_platform::clock;
 use highwater_replica::testing::{Alone, alone};
@@ -21,13 +22,22 @@ fn id(partition: i32) -> TopicPartition {
 }
 
 fn accepted(first: i64, last: i64) -> StoredRun {
-    StoredRun { first: Offset(first), last: Offset(last), state: RunState::Acknowledged, delivery_count: 1 }
+    StoredRun { first: Offset(first), last: Offset(last), state: RunState::Acknowledged, delivery_count: 1, time_ms: 0 }
 }
 
 /// Returns a write of partition 0 by the leader that has read `read`.
 fn write(read: &PartitionState, sequence: u64, start: i64, runs: &[StoredRun]) -> StateWrite {
     let PartitionState { leader_epoch, state_epoch, .. } = *read;
-    StateWrite { partition: id(0), leader_epoch, state_epoch, sequence, start: Offset(start), runs: runs.to_vec() }
+    StateWrite {
+        partition: id(0),
+        leader_epoch,
+        state_epoch,
+        sequence,
+        start: Offset(start),
+        patch: Patch::whole(runs.to_vec()),
+        base_sequence: 0,
+        extras: Default::default(),
+    }
 }
 
 struct World {
@@ -68,7 +78,7 @@ impl World {
     }
 
     async fn write(&self, write: StateWrite) -> Result<(), GroupError> {
-        self.groups.write_share_state("g", vec![write]).await?.remove(0)
+        self.groups.write_share_state("g", vec![write]).await?.remove(0).map(drop)
     }
 
     async fn reset(&self, start: i64) -> Result<(), GroupError> {
@@ -100,7 +110,7 @@ async fn states_and_their_fences_outlive_compaction_and_the_coordinator() {
     world.load().await;
     assert_eq!(world.write(write(&again, 1, 99, &[])).await, Err(FencedLeaderEpoch));
     assert_eq!(world.read(0, 3).await, Err(FencedLeaderEpoch));
-    assert_eq!(world.read(0, 4).await.unwrap().runs, [accepted(12, 15)]);
+    assert_eq!(Vec::from_iter(world.read(0, 4).await.unwrap().runs.iter().copied()), [accepted(12, 15)]);
 }
 
 #[tokio::test]
@@ -121,7 +131,7 @@ async fn malformed_and_late_writes_change_nothing() {
     assert_eq!(world.read(1, 0).await, Err(UnknownTopicOrPartition));
     assert_eq!(world.log.partition.status().log_end, end);
     let both = vec![write(&read, 2, 8, &[]), write(&read, 1, 7, &[])];
-    assert_eq!(world.groups.write_share_state("g", both).await, Ok(vec![Ok(()), Err(LateWrite)]));
+    assert_eq!(world.groups.write_share_state("g", both).await, Ok(vec![Ok(None), Err(LateWrite)]));
     assert_eq!(world.read(0, 0).await.unwrap().start, Offset(8));
 }
 

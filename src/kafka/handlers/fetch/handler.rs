@@ -30,6 +30,7 @@ use highwater_replica::request::ReadOutcome;
 use highwater_security::identity::Proof;
 use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::FollowerCompaction;
+use highwater_wire::dead_letters::REDRIVE_TAG;
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
@@ -90,8 +91,9 @@ pub(crate) async fn handle(
     let nothing = || state.reply_bytes.lease(0);
     let fetcher = fetcher(context.version, &request);
     // Followers and consumers use different listeners: a client must not forge a follower's ack, nor read records that
-    // only followers may read.
-    if matches!(fetcher, Fetcher::Follower { .. }) != context.is_replica_listener {
+    // only followers may read. Only a redrive reads on the replica listener as a consumer does.
+    let is_redrive = context.is_replica_listener && request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);
+    if matches!(fetcher, Fetcher::Follower { .. }) != context.is_replica_listener && !is_redrive {
         lines::wrong_listener(context);
         return (unauthorized(context.version, request), nothing());
     }

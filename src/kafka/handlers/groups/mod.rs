@@ -9,6 +9,7 @@ pub(crate) mod offset_delete;
 pub(crate) mod offsets;
 pub(crate) mod share;
 pub(crate) mod share_offsets;
+mod share_redrive;
 pub(crate) mod share_state;
 pub(crate) mod streams;
 pub(crate) mod txn_offset_commit;

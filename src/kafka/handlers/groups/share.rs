@@ -10,9 +10,12 @@ use crate::repeated::first_of_each;
 use highwater_group::share::requests::{ASSIGNOR, Heartbeat};
 use highwater_metadata::group_change::ShareMember;
 use highwater_metadata::image::Image;
+use highwater_proto::metadata::RedriveStatus;
+use highwater_wire::dead_letters::REDRIVE_TAG;
 use kafka_protocol::messages::share_group_describe_response as describe_response;
 use kafka_protocol::messages::share_group_heartbeat_response as heartbeat_response;
 use kafka_protocol::messages::*;
+use prost::Message;
 
 pub(crate) async fn heartbeat(
     context: &RequestContext,
@@ -53,9 +56,13 @@ pub(crate) async fn describe(
 ) -> ShareGroupDescribeResponse {
     let image = context.services.quorum.image();
     let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
+    let wants_redrive = request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);
     let groups = first_of_each(request.group_ids, Clone::clone).into_iter().map(|group| {
         let outcome = context.services.groups.describe_share(&group);
-        let described = describe_response::DescribedGroup::default().with_group_id(group);
+        let status = wants_redrive.then(|| context.services.groups.redrive_status(&group).ok()).flatten();
+        let mut described = describe_response::DescribedGroup::default().with_group_id(group);
+        let status = status.map(|partitions| (REDRIVE_TAG, RedriveStatus { partitions }.encode_to_vec().into()));
+        described.unknown_tagged_fields.extend(status);
         match outcome {
             Err(error) => {
                 described.with_error_code(errors::group(&error)).with_error_message(Some(text(&error.to_string())))

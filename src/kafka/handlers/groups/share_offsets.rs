@@ -1,19 +1,23 @@
 //! The start offsets of share groups for operators: Describe-, Alter- and DeleteShareGroupOffsets.
 
 use super::deposed::unless_deposed;
+use super::share_redrive;
 use crate::authorize::proof::Authorized;
+use crate::authorize::share_groups::redrive_in;
 use crate::context::RequestContext;
 use crate::errors::{self, Code};
 use crate::names::text;
 use crate::repeated::{each_partition_once, first_of_each};
 use crate::wording::responses::SHARE_GROUPS;
 use crate::wording::sentences::reworded;
+use bytes::Bytes;
 use highwater_group::error::GroupError;
 use highwater_group::log_ends::Question;
 use highwater_group::share::states::PartitionState;
 use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::NO_START;
+use highwater_wire::dead_letters::REDRIVE_TAG;
 use highwater_wire::share::offsets::*;
 use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -95,6 +99,13 @@ pub(crate) async fn alter(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AlterShareGroupOffsetsRequest>,
 ) -> AlterShareGroupOffsetsResponse {
+    if let Some(redrive) = redrive_in(&request) {
+        let response = AlterShareGroupOffsetsResponse::default().with_unknown_tagged_field(REDRIVE_TAG, Bytes::new());
+        return match share_redrive::apply(context, &request.group_id, redrive).await {
+            Ok(()) => response,
+            Err(error) => response.with_error_code(error.code.code()).with_error_message(Some(text(&error.message))),
+        };
+    }
     let image = context.services.quorum.image();
     let (mut starts, mut responses) = (Vec::new(), Vec::new());
     for topic in request.topics {

@@ -9,11 +9,14 @@ use highwater_group::error::GroupError;
 use highwater_group::share::requests::StateWrite;
 use highwater_group::share::states::PartitionState;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, StoredRun};
+use highwater_metadata::share_state::patch::Patch;
+use highwater_metadata::share_state::{RunState, SEQUENCE_TAG, STATE_TAG, StoredRun};
+use highwater_proto::metadata::{ShareExtras, ShareState};
 use kafka_protocol::messages::read_share_group_state_response as read_response;
 use kafka_protocol::messages::write_share_group_state_request::{PartitionData, StateBatch};
 use kafka_protocol::messages::write_share_group_state_response as write_response;
 use kafka_protocol::messages::*;
+use prost::Message;
 
 pub(crate) async fn read(
     context: &RequestContext,
@@ -42,13 +45,21 @@ fn read_row(partition: i32, outcome: Result<PartitionState, GroupError>) -> read
             .with_delivery_state(run.state.code())
             .with_delivery_count(run.delivery_count)
     };
-    match outcome {
-        Ok(state) => row
-            .with_state_epoch(state.state_epoch)
-            .with_start_offset(state.start.0)
-            .with_state_batches(state.runs.iter().map(batch).collect()),
-        Err(error) => row.with_error_code(errors::group(&error)).with_error_message(Some(text(&error.to_string()))),
+    let PartitionState { state_epoch, start, runs, extras, job, .. } = match outcome {
+        Ok(state) => state,
+        Err(error) => {
+            return row.with_error_code(errors::group(&error)).with_error_message(Some(text(&error.to_string())));
+        }
+    };
+    let (row, patch) =
+        (row.with_state_epoch(state_epoch).with_start_offset(start.0), Patch::whole(runs.iter().copied().collect()));
+    if patch.is_plain() && extras == ShareExtras::default() && job.is_none() {
+        return row.with_state_batches(patch.runs.iter().map(batch).collect());
     }
+    row.with_unknown_tagged_field(
+        STATE_TAG,
+        ShareState { extras: Some(extras), job, ..patch.encode() }.encode_to_vec().into(),
+    )
 }
 
 pub(crate) async fn write(
@@ -68,10 +79,17 @@ pub(crate) async fn write(
     let mut outcomes = for_each_partition(outcome, count);
     let results = request.topics.iter().map(|topic| {
         let rows = topic.partitions.iter().zip(&mut outcomes).map(|(asked, outcome)| {
-            write_response::PartitionResult::default()
-                .with_partition(asked.partition)
-                .with_error_code(outcome.as_ref().err().map_or(0, errors::group))
-                .with_error_message(outcome.err().map(|error| text(&error.to_string())))
+            let row = write_response::PartitionResult::default().with_partition(asked.partition);
+            match outcome {
+                Ok(None) => row,
+                Ok(job) => row.with_unknown_tagged_field(
+                    STATE_TAG,
+                    ShareState { job, ..ShareState::default() }.encode_to_vec().into(),
+                ),
+                Err(error) => {
+                    row.with_error_code(errors::group(&error)).with_error_message(Some(text(&error.to_string())))
+                }
+            }
         });
         write_response::WriteStateResult::default().with_topic_id(topic.topic_id).with_partitions(rows.collect())
     });
@@ -82,7 +100,14 @@ fn state_write(topic: TopicId, row: &PartitionData) -> Option<StateWrite> {
     let run = |batch: &StateBatch| {
         let (first, last) = (Offset(batch.first_offset), Offset(batch.last_offset));
         let state = RunState::from_code(batch.delivery_state)?;
-        Some(StoredRun { first, last, state, delivery_count: batch.delivery_count })
+        Some(StoredRun { first, last, state, delivery_count: batch.delivery_count, time_ms: 0 })
+    };
+    let (patch, ShareState { base_sequence, extras, .. }) = match row.unknown_tagged_fields.get(&STATE_TAG) {
+        Some(bytes) => {
+            let message = ShareState::decode(&bytes[..]).ok()?;
+            (Patch::decode(&message)?, message)
+        }
+        None => (Patch::whole(row.state_batches.iter().map(run).collect::<Option<_>>()?), ShareState::default()),
     };
     Some(StateWrite {
         partition: TopicPartition::new(topic, row.partition),
@@ -90,7 +115,9 @@ fn state_write(topic: TopicId, row: &PartitionData) -> Option<StateWrite> {
         state_epoch: row.state_epoch,
         sequence: u64::from_be_bytes(row.unknown_tagged_fields.get(&SEQUENCE_TAG)?[..].try_into().ok()?),
         start: Offset(row.start_offset),
-        runs: row.state_batches.iter().map(run).collect::<Option<_>>()?,
+        patch,
+        base_sequence,
+        extras: extras.unwrap_or_default(),
     })
 }
 

@@ -4,6 +4,7 @@ use super::entry::{Checked, Entry, Resolved};
 use super::growth;
 use crate::context::RequestContext;
 use crate::throttle::{Meter, charged};
+use highwater_config::schemas::Validation;
 use highwater_platform::threads;
 use highwater_replica::error::PartitionError;
 use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
@@ -21,7 +22,10 @@ pub(crate) async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>
     let mut take_batches = |Resolved { partition, records }| {
         // Results are missing only if the node stops. The producer must then find the next leader.
         let batches = prepared.next().ok_or(PartitionError::NotHosted)??;
-        Ok(Checked { partition, batches, schemas: records.rules.schemas, verdict: None })
+        let is_transfer = batches.headers().any(|header| header.producer_id.is_of_transfer());
+        let schemas = if is_transfer { Validation::default() } else { records.rules.schemas };
+        let schemas_of = records.rules.schedule.and_then(|schedule| schedule.schemas_of);
+        Ok(Checked { partition, batches, schemas, schemas_of, verdict: None })
     };
     (entries.into_iter().map(|entry| entry.and_then(&mut take_batches)).collect(), has_waited)
 }

@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use highwater_config::schemas::Validation;
-use highwater_ids::TopicPartition;
+use highwater_ids::{TopicId, TopicPartition};
 use highwater_records::validate::ValidBatches;
 use highwater_replica::partition::Partition;
 use highwater_replica::produce::checks::UncheckedRecords;
@@ -46,6 +46,8 @@ pub(crate) struct Checked {
     pub batches: ValidBatches,
     /// The topic's demands on the schemas of the records, which a step of their own checks.
     pub schemas: Validation,
+    /// The topic that names the schemas' subjects, if that is the target of this one.
+    pub schemas_of: Option<TopicId>,
     /// The verdict on the batches of a transaction. `None` for other batches, and before the verification.
     pub verdict: Option<Result<TransactionGuard, Failure>>,
 }

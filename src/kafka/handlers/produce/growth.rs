@@ -70,6 +70,7 @@ mod tests {
         let bytes = builder.build().unwrap();
         let rules = ProduceRules {
             schemas: Default::default(),
+            schedule: None,
             keys_required: false,
             compression,
             compression_level: None,
@@ -78,7 +79,7 @@ mod tests {
             timestamp_before_max_ms: 0,
             timestamp_after_max_ms: 0,
         };
-        let batch = |_| UncheckedRecords { version: 9, bytes: bytes.clone(), rules, now_ms: 0 };
+        let batch = |_| UncheckedRecords { version: 9, bytes: bytes.clone(), rules, now_ms: 0, is_from_broker: false };
         prepare_all_within(&(0..count).map(batch).collect::<Vec<_>>(), 1 << 20, 1 << 20).iter().flatten().count()
     }
 

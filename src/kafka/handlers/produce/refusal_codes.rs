@@ -8,7 +8,7 @@ pub(crate) fn code(refusal: &Refusal) -> Code {
     match refusal {
         Refusal::Record(error) => errors::record(error),
         Refusal::Zstd => Code::UnsupportedCompressionType,
-        Refusal::Batches(_) => Code::InvalidRecord,
+        Refusal::Batches(_) | Refusal::ReservedProducer => Code::InvalidRecord,
         Refusal::TooLarge { .. } | Refusal::RequestTooLarge => Code::MessageTooLarge,
         Refusal::Rejected { records, .. } => {
             let is_late = |record: &Rejected| matches!(record.reason, Rejection::Timestamp(_));
@@ -31,6 +31,7 @@ mod tests {
 
     const PLAIN: ProduceRules = ProduceRules {
         schemas: highwater_config::schemas::Validation { key: None, value: None },
+        schedule: None,
         keys_required: false,
         compression: None,
         compression_level: None,
@@ -41,7 +42,8 @@ mod tests {
     };
 
     fn prepare(version: i16, bytes: Option<Bytes>, rules: ProduceRules) -> Result<ValidBatches, Refusal> {
-        UncheckedRecords { version, bytes: bytes.unwrap_or_default(), rules, now_ms: 500 }.prepare()
+        UncheckedRecords { version, bytes: bytes.unwrap_or_default(), rules, now_ms: 500, is_from_broker: false }
+            .prepare()
     }
 
     fn batch(codec: Compression, key: Option<&[u8]>) -> Bytes {
@@ -122,7 +124,10 @@ mod tests {
         let weight = |codec, compression| {
             let bytes = batch(codec, None);
             let rules = ProduceRules { compression, ..PLAIN };
-            (UncheckedRecords { version: 9, bytes: bytes.clone(), rules, now_ms: 0 }.weight(), bytes.len())
+            (
+                UncheckedRecords { version: 9, bytes: bytes.clone(), rules, now_ms: 0, is_from_broker: false }.weight(),
+                bytes.len(),
+            )
         };
         assert_eq!(weight(Compression::None, None).0, 2);
         let (read, size) = weight(Compression::Gzip, Some(Compression::Gzip));

@@ -38,7 +38,8 @@ pub(crate) fn resolve(
                 let config = &services.config;
                 let look_up = || services.state.topic_rules.of(&image, topic, &config.kafka, config.node_id);
                 let (bytes, rules) = (partition_data.records.clone(), *rules.get_or_insert_with(look_up));
-                let records = UncheckedRecords { version, bytes: bytes.unwrap_or_default(), rules, now_ms };
+                let (bytes, is_from_broker) = (bytes.unwrap_or_default(), context.is_replica_listener);
+                let records = UncheckedRecords { version, bytes, rules, now_ms, is_from_broker };
                 Ok(Resolved { partition, records })
             });
             Entry { index, id: known.map(|topic| TopicPartition::new(topic.id, index)), outcome }

@@ -35,11 +35,13 @@ pub(crate) fn is_needed(entries: &[Entry<Checked>]) -> bool {
 }
 
 pub(crate) async fn check(context: &RequestContext, entries: &mut [Entry<Checked>]) {
+    let image = context.services.quorum.image();
     let demanding = entries.iter().enumerate().filter_map(|(place, entry)| {
-        let Checked { partition, batches, schemas, .. } = entry.outcome.as_ref().ok()?;
+        let Checked { partition, batches, schemas, schemas_of, .. } = entry.outcome.as_ref().ok()?;
+        let target = schemas_of.and_then(|id| image.topic(id));
         schemas.is_on().then(|| Batch {
             place,
-            topic: partition.topic.to_string(),
+            topic: target.map_or_else(|| partition.topic.to_string(), |target| target.name.clone()),
             demands: *schemas,
             bytes: batches.bytes.clone(),
         })

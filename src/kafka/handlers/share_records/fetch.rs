@@ -13,6 +13,7 @@ use crate::reply::HandlerTiming;
 use crate::throttle::Meter;
 use bytes::Bytes;
 use highwater_ids::*;
+use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use highwater_share::error::SessionError;
 use highwater_share::fetch::Fetch;
@@ -28,6 +29,9 @@ use std::time::Duration;
 
 /// The longest wait for records, as for a Fetch.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The longest wait in the mode `record_limit`, if other brokers lead partitions of the member. Java's client then asks
+/// one leader at a time (KAFKA-19767), and records at the others would wait.
+const WAIT_MAX_IN_TURN: Duration = Duration::from_millis(100);
 
 /// One partition of the response.
 #[derive(Default)]
@@ -79,7 +83,10 @@ async fn fetch(
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let records_max = if bytes_max == 0 { 0 } else { request.max_records.into() };
         let bytes_max = bytes_max.min(allowance(&services.state.reply_bytes)).min(quota_bytes);
-        let fetch = Fetch::new(key.member.clone(), records_max, request.share_acquire_mode == RECORD_LIMIT, bytes_max);
+        let is_exact = request.share_acquire_mode == RECORD_LIMIT;
+        let fetch = Fetch::new(key.member.clone(), records_max, is_exact, bytes_max);
+        let takes_turns = is_exact && has_other_leaders(&services.quorum.image(), &key, services.config.node_id);
+        let max_wait = if takes_turns { max_wait.min(WAIT_MAX_IN_TURN) } else { max_wait };
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let gathering = Gathering { context, key: &key, rules, fetch, min_bytes, max_wait };
         for (id, gathered) in gathering.run(partitions).await {
@@ -113,6 +120,11 @@ fn check(request: &ShareFetchRequest, has_acknowledgements: bool) -> Result<(), 
     } else {
         Ok(())
     }
+}
+
+fn has_other_leaders(image: &Image, key: &SessionKey, me: BrokerId) -> bool {
+    let is_elsewhere = |id| image.partition(id).and_then(|partition| partition.leader).is_some_and(|it| it != me);
+    image.share_group(&key.group).is_some_and(|group| group.assigned(&key.member).any(is_elsewhere))
 }
 
 fn by_partition(request: &ShareFetchRequest) -> ByPartition<'_> {

@@ -21,6 +21,9 @@ const PATIENCE: Duration = Duration::from_millis(500);
 const LEASE_PATIENCE: Duration = Duration::from_secs(8);
 /// The same if another partition has an error, because the client may have to turn to a new leader.
 const PATIENCE_WITH_ERROR: Duration = Duration::from_millis(100);
+/// How long a fetch with some records waits for partitions that are about to have more. Their leases are renewed
+/// together, but not all in the same request.
+const LINGER: Duration = Duration::from_millis(100);
 /// The pauses between passes while a fetch is not queued at all its partitions.
 const PAUSES: Backoff = Backoff::from_millis(5, 100);
 
@@ -43,10 +46,11 @@ struct Entry {
 }
 
 /// The reason why a pass over the partitions did not fill the fetch.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Shortage {
     NoRecords,
     RecordsComing,
+    StateComing,
     LeaseComing,
     /// This broker's image may be a moment behind the coordinator's.
     NotMember,
@@ -56,7 +60,7 @@ impl Gathering<'_> {
     /// Returns the partitions that have records or an error.
     pub(crate) async fn run(mut self, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Gathered)> {
         let began = Instant::now();
-        let (mut deadline, mut pauses) = (began + self.max_wait, PAUSES);
+        let (mut deadline, mut pauses, mut linger_end) = (began + self.max_wait, PAUSES, None);
         let mut entries: Vec<Entry> = partitions.into_iter().map(|id| Entry { id, fetch: None, error: None }).collect();
         let (shares, key) = (&self.context.services.shares, self.key);
         let opened_by = shares.session_opened_by(key);
@@ -71,9 +75,17 @@ impl Gathering<'_> {
             let has_error = entries.iter().any(|entry| entry.error.is_some());
             let patience = if shortage == Shortage::LeaseComing { LEASE_PATIENCE } else { PATIENCE };
             let (wanted, patience) = if has_error { (now, PATIENCE_WITH_ERROR) } else { (deadline, patience) };
-            let is_patient = bytes == 0 && matches!(shortage, Shortage::RecordsComing | Shortage::LeaseComing);
-            let until = if is_patient { wanted.max(began + patience) } else { wanted };
-            if self.fetch.is_full() || bytes >= self.min_bytes.max(1) || now >= until || entries.is_empty() {
+            let has_enough = bytes >= self.min_bytes.max(1);
+            let until = match shortage {
+                Shortage::StateComing | Shortage::LeaseComing if has_enough => {
+                    *linger_end.get_or_insert(now + LINGER.min(self.rules.lock_duration / 10))
+                }
+                _ if has_enough => now,
+                Shortage::NoRecords | Shortage::NotMember => wanted,
+                _ if bytes == 0 => wanted.max(began + patience),
+                _ => wanted,
+            };
+            if self.fetch.is_full() || now >= until || entries.is_empty() {
                 break;
             }
             if shortage != Shortage::NoRecords {
@@ -82,12 +94,19 @@ impl Gathering<'_> {
                 break;
             }
         }
-        let finish = |Entry { id, fetch, error }| match (fetch.filter(PartitionFetch::has_records), error) {
-            // The records are locked, and the next fetch finds the error again.
-            (Some(fetch), _) => Some((id, Ok(fetch.finish()))),
-            (None, error) => Some((id, Err(error?))),
-        };
-        entries.into_iter().filter_map(finish).collect()
+        // All partitions leave their queues before the first wait for a write.
+        let finish = |Entry { id, fetch, error }| (id, fetch.and_then(PartitionFetch::finish), error);
+        let finished: Vec<_> = entries.into_iter().map(finish).collect();
+        let (deadline, mut gathered) = (Instant::now() + LEASE_PATIENCE, Vec::new());
+        for (id, delivery, error) in finished {
+            let records = match delivery {
+                Some(delivery) => delivery.hand_over(deadline).await,
+                None => None,
+            };
+            // With records, the next fetch finds the error again.
+            gathered.extend(records.map(Ok).or(error.map(Err)).map(|outcome| (id, outcome)));
+        }
+        gathered
     }
 
     /// Tries each partition once. ACLs and membership are checked again, because they may change during a wait.
@@ -108,25 +127,30 @@ impl Gathering<'_> {
                     entry.fetch.take_if(|fetch| !fetch.has_records());
                     return services.shares.check_leader(entry.id).map(|()| Progress::Done).map_err(ErrorReply::from);
                 }
-                // A partition must not lose its turn while it renews its lease, or a busy one would starve it.
-                let is_passed_over = shortage == Shortage::LeaseComing || self.fetch.is_full();
                 let fetch = match entry.fetch.take() {
                     Some(fetch) => fetch,
                     None => {
                         // The load chooses the start of a new partition, so it must not wait for a fetch with room.
                         let share = services.shares.load(group, entry.id)?;
-                        if is_passed_over {
+                        if self.fetch.is_full() {
                             return Ok(Progress::Done);
                         }
                         PartitionFetch::new(share, &self.fetch)
                     }
                 };
                 let fetch = entry.fetch.insert(fetch);
-                Ok(if is_passed_over { Progress::Done } else { fetch.attempt(&mut self.fetch, &self.rules)? })
+                if self.fetch.is_full() {
+                    return Ok(Progress::Done);
+                }
+                // A partition must not lose its turn while it renews its lease, or a busy one would starve it. The
+                // later ones renew theirs meanwhile.
+                let may_acquire = shortage != Shortage::LeaseComing;
+                Ok(fetch.attempt(&mut self.fetch, &self.rules, may_acquire)?)
             });
             match attempted {
                 Ok(Progress::Done) => {}
-                Ok(Progress::Reading) => shortage = Shortage::RecordsComing,
+                Ok(Progress::Reading) => shortage = shortage.max(Shortage::RecordsComing),
+                Ok(Progress::Loading) => shortage = shortage.max(Shortage::StateComing),
                 Ok(Progress::AwaitsLease) => shortage = Shortage::LeaseComing,
                 Err(error) => entry.error = Some(error),
             }

@@ -248,7 +248,8 @@ fn producers(records: &ValidBatches) -> impl Iterator<Item = &BatchHeader> {
         .batches
         .iter()
         .map(|batch| &batch.header)
-        .filter(|header| header.has_producer() && header.base_sequence >= 0)
+        // A transfer has one batch in flight.
+        .filter(|header| header.has_producer() && header.base_sequence >= 0 && !header.producer_id.is_of_transfer())
 }
 
 #[cfg(test)]

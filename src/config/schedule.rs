@@ -1,0 +1,18 @@
+//! The configs of a schedule topic, whose records go to another topic when they are due.
+
+use super::declare::*;
+
+configs! {
+    TOPIC_CONFIGS: Topic;
+    /// The longest delay that a record of a schedule topic may ask for.
+    DELAY_MAX: i64 = define("highwater.schedule.delay.max.ms", "3024000000", at_least(0));
+    /// A schedule topic keeps its due records, and delivers none.
+    PAUSED: bool = define("highwater.schedule.paused", "false", BOOLEAN);
+    /// Makes a new topic a schedule topic: each record goes to the named topic when it is due. Retention does not
+    /// apply to it. The target can be changed later, but not added or removed.
+    TARGET: String = define("highwater.schedule.target", "", TEXT);
+}
+
+pub fn is_topic_config(name: &str) -> bool {
+    TOPIC_CONFIGS.iter().any(|definition| definition.name == name)
+}

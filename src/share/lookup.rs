@@ -1,0 +1,139 @@
+//! Reads records of a partition that this broker leads, and checks their CRCs. It waits for the disk or the bucket, and
+//! decompresses, so it needs a thread that may block.
+
+use bytes::Bytes;
+use highwater_ids::{LeaderEpoch, Offset, ProducerId};
+use highwater_log::partition::reader::{Chunk, Remaining};
+use highwater_records::batch::{self, BatchAt, BatchHeader};
+use highwater_records::record::{Record, Records};
+use highwater_replica::error::PartitionError;
+use highwater_replica::partition::Partition;
+use highwater_replica::request::ReadRequest;
+use std::collections::BTreeMap;
+
+/// The bytes of a read for a single record. A larger batch is still read whole.
+pub(crate) const LOOKUP_BYTES: usize = 32 << 10;
+/// A batch that decompresses to more counts as one without records.
+pub(crate) const BATCH_BYTES_MAX: usize = 64 << 20;
+
+/// Intact batches, which are all that the log has from the offset of the read up to `end`.
+#[derive(Default)]
+pub(crate) struct Piece {
+    pub bytes: Bytes,
+    /// Without those of aborted transactions, if the read asked for that.
+    pub batches: Vec<BatchAt>,
+    pub end: Offset,
+}
+
+impl Piece {
+    /// Reads at `offset`, and gets beyond it. Deleted offsets, and those that compaction has emptied, have no batches.
+    pub(crate) fn read(
+        source: &Partition,
+        offset: Offset,
+        max_bytes: usize,
+        read_committed: bool,
+    ) -> Result<Piece, PartitionError> {
+        let request = ReadRequest { read_committed, ..ReadRequest::at(offset, max_bytes, LeaderEpoch::NONE) };
+        let outcome = match source.read(&request) {
+            // Beyond the end, an unclean election has cut the log.
+            Err(PartitionError::OutOfRange { start, .. }) => {
+                return Ok(Piece { end: start.max(offset + 1), ..Piece::default() });
+            }
+            outcome => outcome?,
+        };
+        let mut batches = intact_batches(source, &outcome.chunk, offset)?;
+        let end = match batches.last() {
+            Some(last) => last.header.end_offset(),
+            None if outcome.chunk.rest != Remaining::Nothing => offset,
+            None if read_committed => outcome.last_stable,
+            None => outcome.high_watermark,
+        };
+        if end <= offset {
+            // The high watermark of a new leader may still be below the record.
+            return Err(PartitionError::OffsetNotAvailable);
+        }
+        let aborted = Aborted::of(&outcome.chunk);
+        batches.retain(|found| !aborted.contains(&found.header));
+        Ok(Piece { bytes: outcome.chunk.bytes, batches, end })
+    }
+
+    /// Returns the records of a batch; `None` for markers, and for a batch that cannot be decompressed.
+    pub(crate) fn records(&self, found: &BatchAt) -> Option<Records<'_>> {
+        Records::open(found.of(&self.bytes), BATCH_BYTES_MAX).ok().filter(|_| !found.header.is_control())
+    }
+}
+
+/// Passes the record at each of the ascending `offsets` to `visit`, or `None` if the log has none there. Ends early if
+/// `visit` returns false.
+pub(crate) fn for_each_record(
+    source: &Partition,
+    offsets: impl IntoIterator<Item = Offset>,
+    mut visit: impl FnMut(Offset, Option<&Record<'_>>) -> bool,
+) -> Result<(), PartitionError> {
+    let mut offsets = offsets.into_iter().peekable();
+    while let Some(&first) = offsets.peek() {
+        let piece = Piece::read(source, first, LOOKUP_BYTES, false)?;
+        for found in &piece.batches {
+            let is_wanted = offsets.peek().is_some_and(|wanted| *wanted < found.header.end_offset());
+            let Some(records) = is_wanted.then(|| piece.records(found)).flatten() else { continue };
+            for record in records.iter().map_while(Result::ok) {
+                while let Some(wanted) = offsets.next_if(|wanted| *wanted <= record.offset) {
+                    if !visit(wanted, Some(&record).filter(|record| record.offset == wanted)) {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+        while let Some(missing) = offsets.next_if(|wanted| *wanted < piece.end) {
+            if !visit(missing, None) {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the timestamp of the record at this offset, if it can be read.
+pub(crate) fn timestamp_at(source: &Partition, offset: Offset) -> Option<i64> {
+    let mut found = None;
+    let read = for_each_record(source, [offset], |_, record| {
+        found = record.map(|record| record.timestamp_ms);
+        false
+    });
+    read.ok().and(found).filter(|ms| *ms >= 0)
+}
+
+/// Returns the batches of a chunk that was read at `offset`, up to the first damaged one. If that is the first of all,
+/// the replica is asked to repair it. A copy would give its bytes a valid CRC.
+pub(crate) fn intact_batches(
+    source: &Partition,
+    chunk: &Chunk,
+    offset: Offset,
+) -> Result<Vec<BatchAt>, PartitionError> {
+    let all = batch::batches(&chunk.bytes).map_while(Result::ok);
+    let intact: Vec<BatchAt> = all.take_while(|found| is_intact(found, &chunk.bytes)).collect();
+    if intact.is_empty() && !chunk.bytes.is_empty() {
+        source.suspect(offset);
+        return Err(PartitionError::Damaged { from: offset, to: offset + 1, alone: false });
+    }
+    Ok(intact)
+}
+
+pub(crate) fn is_intact(found: &BatchAt, bytes: &[u8]) -> bool {
+    found.header.crc == batch::compute_crc(found.of(bytes))
+}
+
+/// The aborted transactions among the batches of a chunk: the offset of each one's marker, by its producer and start.
+pub(crate) struct Aborted(BTreeMap<(ProducerId, Offset), Offset>);
+
+impl Aborted {
+    pub(crate) fn of(chunk: &Chunk) -> Aborted {
+        Aborted(chunk.aborted.iter().map(|row| ((row.producer, row.first_offset), row.marker_offset)).collect())
+    }
+
+    pub(crate) fn contains(&self, header: &BatchHeader) -> bool {
+        let last_begun = || self.0.range(..=(header.producer_id, header.base_offset)).next_back();
+        header.is_transactional()
+            && last_begun().is_some_and(|(begun, marker)| begun.0 == header.producer_id && header.base_offset < *marker)
+    }
+}

@@ -1,0 +1,344 @@
+//! Runs a share partition's part of a redrive: it reads letters, and makes their records available again for this group
+//! alone. The write that stores those records also stores how far the letters are used, so each letter counts once.
+//!
+//! Only if retention has deleted a record, its letter's copy is appended to the topic, by a transfer.
+
+use super::dead_letters::letter::{Origin, Payload};
+use super::error::ShareError;
+use super::lookup::{BATCH_BYTES_MAX, for_each_record};
+use super::machine::dead::Revival;
+use super::partition::SharePartition;
+use super::transfer::{self, SendError, Series};
+use super::types::KeyHash;
+use bytes::Bytes;
+use highwater_client::inter_broker::{PeerError, Peers};
+use highwater_client::messages::{FETCH_BY_ID, fetch_one, fetch_topic, fetched_one};
+use highwater_config::node::NodeConfig;
+use highwater_ids::*;
+use highwater_metadata::access::acl::Operation;
+use highwater_metadata::access::principal::Principal;
+use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::share_state::redrive::used_end;
+use highwater_metadata::share_state::{key_of, partition_of};
+use highwater_platform::bugs::{self, Bug};
+use highwater_platform::{clock, threads};
+use highwater_proto::metadata::{LetterRange, RedriveJob, RedriveProgress, Transfer};
+use highwater_records::builder::BatchBuilder;
+use highwater_records::error::RecordError;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::error::PartitionError;
+use highwater_security::acl::authorizer::Authorizer;
+use highwater_security::acl::resource::Resource;
+use highwater_security::acl::settings::AclSettings;
+use highwater_wire::dead_letters::{REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER, REDRIVE_TAG};
+use highwater_wire::error_code::{self, ErrorCode};
+use kafka_protocol::messages::fetch_request::FetchPartition;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// The most letters in one step.
+const LETTERS_MAX: usize = 500;
+const FETCH_BYTES: i32 = 1 << 20;
+/// The most steps under way on one broker.
+const STEPS_MAX: usize = 8;
+/// The most partitions of letters whose use a share partition remembers.
+const USED_RANGES_MAX: usize = 64;
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StepError {
+    #[error("{principal} may not {operation:?} {resource} any more; grant that again, or cancel the redrive")]
+    Denied { principal: String, operation: Operation, resource: String },
+    #[error("cannot read the letters: {0}")]
+    Letters(String),
+    #[error("cannot read the dead records: {0}")]
+    Originals(#[from] PartitionError),
+    #[error("cannot append the copies of deleted records: {0}")]
+    Copies(#[from] SendError),
+    #[error(
+        "retention has deleted the record at offset {1} of the compacted topic {0}, so its letter's copy may be outdated; \
+         cancel the redrive, and send the copy elsewhere with --to"
+    )]
+    Outdated(Arc<str>, Offset),
+    #[error(
+        "highwater.share.deferred.max records of a partition wait for a delivery; the redrive waits for the workers"
+    )]
+    Full,
+    #[error(transparent)]
+    Closed(#[from] ShareError),
+}
+
+struct Letter {
+    /// Its own offset.
+    at: Offset,
+    /// The offset of the dead record.
+    offset: Offset,
+    copy: Payload,
+}
+
+#[derive(Clone, Copy)]
+enum Original {
+    Found(Option<KeyHash>),
+    Deleted,
+    /// Compaction has replaced the record, so its copy must not come back either.
+    Replaced,
+}
+
+pub(crate) struct Redriver {
+    node: Arc<NodeConfig>,
+    peers: Arc<Peers>,
+    authorizer: Option<Authorizer>,
+    steps: Semaphore,
+}
+
+impl Redriver {
+    pub(crate) fn new(node: Arc<NodeConfig>, peers: Arc<Peers>) -> Redriver {
+        let authorizer = AclSettings::of(&node).map(Authorizer::new);
+        Redriver { node, peers, authorizer, steps: Semaphore::new(STEPS_MAX) }
+    }
+
+    /// Takes one step of a job. The last one must be stored. Only the caller changes the progress of the partition.
+    pub(crate) async fn step(
+        &self,
+        share: &SharePartition,
+        job: &RedriveJob,
+        series: &mut Series,
+    ) -> Result<(), StepError> {
+        let _turn = self.steps.acquire().await;
+        let mut progress = self.progress_of(share, job);
+        if let Some(step) = progress.copies.clone().filter(|step| !step.offsets.is_empty()) {
+            return self.send_copies(share, progress, &step, series).await;
+        }
+        let unused = |range: &LetterRange| {
+            let offsets = Offset(range.start.max(used_end(&progress, &range.partition)))..Offset(range.end);
+            let partition = partition_of(&range.partition).filter(|id| self.peers.image().partition(*id).is_some())?;
+            (!offsets.is_empty()).then_some((partition, offsets))
+        };
+        let Some((partition, offsets)) = job.letters.iter().find_map(unused).filter(|_| !job.is_cancelled) else {
+            let letters = job.letters.iter().fold(0, |sum: u64, range| sum.saturating_add(range.count));
+            let seen = progress.revived + progress.copied + progress.unfinished + progress.missing;
+            progress.deleted = if job.is_cancelled { 0 } else { letters.saturating_sub(seen) };
+            store(share, RedriveProgress { has_ended: true, ..progress });
+            return Ok(());
+        };
+        let letters_topic =
+            self.peers.image().topic(partition.topic).map(|topic| topic.name.clone()).unwrap_or_default();
+        for resource in
+            [Resource::Group(&share.group), Resource::Topic(&letters_topic), Resource::Topic(&share.source.topic)]
+        {
+            self.require(job, Operation::Read, resource)?;
+        }
+        let (letters, end) = self.read_letters(share, partition, offsets).await?;
+        let originals = read_originals(share, &letters).await?;
+        let needs_copy = |letter: &Letter| {
+            matches!(originals.get(&letter.offset), Some(Original::Deleted)) && letter.copy != Payload::default()
+        };
+        let copies = letters.iter().take_while(|letter| needs_copy(letter)).count();
+        let mut outcome = Ok(true);
+        if copies > 0 {
+            self.require(job, Operation::Write, Resource::Topic(&share.source.topic))?;
+            let (image, topic) = (self.peers.image(), &share.source.topic);
+            let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
+            if config.compact {
+                return Err(StepError::Outdated(topic.clone(), letters[0].offset));
+            }
+            let mut sizes = letters[..copies].iter().scan(0, |sum, letter| {
+                *sum += letter.copy.size() + share.group.len() + 100;
+                Some(*sum)
+            });
+            let copies = sizes.position(|sum| sum > config.max_message_bytes as usize).unwrap_or(copies).max(1);
+            let places = letters[..copies].iter().map(|letter| letter.at);
+            progress.copies = Some(series.next(progress.copies.as_ref(), share.source.id, places));
+            (progress.copies_source, progress.copied) = (Some(key_of(partition)), progress.copied + copies as u64);
+            mark_used(&mut progress, partition, letters.get(copies).map_or(end, |next| next.at));
+            store(share, progress);
+            return Ok(());
+        }
+        share.update(|state| {
+            let mut letters = letters.iter().peekable();
+            while let Some(letter) = letters.peek().filter(|letter| !needs_copy(letter)) {
+                let revival = match originals.get(&letter.offset) {
+                    Some(Original::Found(key)) => Some(state.machine.revive(letter.offset, *key, &state.rules)),
+                    _ => None,
+                };
+                match revival {
+                    None => progress.missing += 1,
+                    Some(Revival::Revived) => progress.revived += 1,
+                    Some(Revival::Unfinished) => progress.unfinished += 1,
+                    Some(obstacle) => {
+                        outcome = if obstacle == Revival::Full { Err(StepError::Full) } else { Ok(false) };
+                        break;
+                    }
+                }
+                letters.next();
+            }
+            mark_used(&mut progress, partition, letters.next().map_or(end, |next| next.at));
+            progress.problem = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            state.machine.change_extras().redrive = Some(progress);
+            state.wake_one();
+        });
+        if !outcome? {
+            tokio::time::sleep(BUSY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Stores why the job cannot go on.
+    pub(crate) fn note_problem(&self, share: &SharePartition, job: &RedriveJob, problem: String) {
+        store(share, RedriveProgress { problem, ..self.progress_of(share, job) });
+    }
+
+    /// Returns the stored progress without its problem. For a new job, the counts begin at zero.
+    fn progress_of(&self, share: &SharePartition, job: &RedriveJob) -> RedriveProgress {
+        let last = share.update(|state| state.machine.extras().redrive.clone()).unwrap_or_default();
+        if last.job_id == job.id {
+            return RedriveProgress { problem: String::new(), ..last };
+        }
+        let (image, RedriveProgress { mut used, copies, copies_source, .. }) = (self.peers.image(), last);
+        used.retain(|range| partition_of(&range.partition).is_some_and(|id| image.topic(id.topic).is_some()));
+        if bugs::is(Bug::ForgetUsedLetters) {
+            used.clear();
+        }
+        RedriveProgress { job_id: job.id.clone(), used, copies, copies_source, ..RedriveProgress::default() }
+    }
+
+    fn require(&self, job: &RedriveJob, operation: Operation, resource: Resource<'_>) -> Result<(), StepError> {
+        let Some(authorizer) = &self.authorizer else { return Ok(()) };
+        let is_allowed =
+            Principal::parse(&job.principal).zip(job.host.parse().ok()).is_some_and(|(principal, host)| {
+                let permissions = authorizer.permissions(&self.peers.image().access, &principal, host);
+                permissions.is_none_or(|permissions| permissions.allows(operation, resource))
+            });
+        let (kind, name) = resource.type_and_name();
+        let resource = format!("{} {name}", format!("{kind:?}").to_lowercase());
+        is_allowed.then_some(()).ok_or(StepError::Denied { principal: job.principal.clone(), operation, resource })
+    }
+
+    /// Appends the copies of a stored step. It also ends a step of a job that was cancelled, because its letters are used.
+    async fn send_copies(
+        &self,
+        share: &SharePartition,
+        mut progress: RedriveProgress,
+        step: &Transfer,
+        series: &mut Series,
+    ) -> Result<(), StepError> {
+        let (places, mut batch) = (transfer::offsets_of(step), BatchBuilder::new());
+        let source = partition_of(&progress.copies_source).filter(|id| self.peers.image().partition(*id).is_some());
+        let mut rest = places[0]..places[places.len() - 1] + 1;
+        while let Some(source) = source.filter(|_| !rest.is_empty()) {
+            let (letters, end) = self.read_letters(share, source, rest.clone()).await?;
+            for Letter { offset, copy, .. } in letters {
+                let offset = offset.to_string();
+                let headers = [(REDRIVE_GROUP_HEADER, &*share.group), (REDRIVE_OFFSET_HEADER, &offset)];
+                let headers = headers.map(|(key, value)| (key, Some(value.as_bytes())));
+                batch.append(clock::wall_ms(), copy.key.as_deref(), copy.value.as_deref(), &headers);
+            }
+            rest.start = end;
+        }
+        progress.copies = match series.send(&self.peers, step, batch).await {
+            Err(SendError::Overtaken) => Some(series.next(None, share.source.id, places)),
+            sent => sent.map(|()| Some(Transfer { offsets: Vec::new(), ..step.clone() }))?,
+        };
+        store(share, progress);
+        Ok(())
+    }
+
+    /// Returns the first letters about this share partition within `offsets`, and the offset up to which that are all.
+    async fn read_letters(
+        &self,
+        share: &SharePartition,
+        partition: TopicPartition,
+        offsets: Range<Offset>,
+    ) -> Result<(Vec<Letter>, Offset), StepError> {
+        let leader = self.peers.image().partition(partition).and_then(|found| found.leader);
+        let leader =
+            leader.ok_or_else(|| StepError::Letters(format!("partition {} has no leader", partition.partition)))?;
+        let asked = FetchPartition::default().with_partition(partition.partition).with_fetch_offset(offsets.start.0);
+        let request = fetch_one(fetch_topic(FETCH_BY_ID, "", partition.topic.0), asked, FETCH_BYTES);
+        let request = request.with_unknown_tagged_field(REDRIVE_TAG, Bytes::new());
+        let response = self.peers.call(leader, FETCH_BY_ID..=FETCH_BY_ID, &request).await;
+        let bytes = match fetched_one(response.map_err(|error: PeerError| StepError::Letters(error.to_string()))?) {
+            (0, Some(data)) => data.records.unwrap_or_default(),
+            (code, Some(data))
+                if code == ErrorCode::OffsetOutOfRange.code() && data.log_start_offset > offsets.start.0 =>
+            {
+                return Ok((Vec::new(), offsets.end.min(Offset(data.log_start_offset))));
+            }
+            (code, _) => {
+                return Err(StepError::Letters(format!(
+                    "their leader responds with {}",
+                    error_code::name_or_unknown(code)
+                )));
+            }
+        };
+        let (group, source) = (share.group.clone(), share.source.clone());
+        let parse = move || {
+            let origin = Origin {
+                group: &group,
+                topic: &source.topic,
+                topic_id: source.id.topic,
+                partition: source.id.partition,
+            };
+            letters_in(&ValidBatches::from_leader(bytes)?, &origin, offsets)
+        };
+        let parsed = threads::spawn_blocking(parse).await.map_err(|_| ShareError::Unloaded)?;
+        parsed.map_err(|error| StepError::Letters(error.to_string()))
+    }
+}
+
+/// Only brokers can use the producer ids of transfers, so a client cannot forge a letter that counts here.
+fn letters_in(
+    batches: &ValidBatches,
+    origin: &Origin<'_>,
+    offsets: Range<Offset>,
+) -> Result<(Vec<Letter>, Offset), RecordError> {
+    let (mut letters, mut end) = (Vec::new(), offsets.start);
+    for (found, bytes) in batches.each() {
+        if found.header.producer_id.is_of_transfer() {
+            for record in &Records::open(&bytes, BATCH_BYTES_MAX)? {
+                let record = record?;
+                let Some(offset) = origin.offset_in(&record).filter(|_| offsets.contains(&record.offset)) else {
+                    continue;
+                };
+                if letters.len() == LETTERS_MAX {
+                    return Ok((letters, record.offset));
+                }
+                letters.push(Letter { at: record.offset, offset, copy: Payload::of(&record) });
+            }
+        }
+        end = end.max(found.header.end_offset());
+    }
+    if end > offsets.start { Ok((letters, end.min(offsets.end))) } else { Err(RecordError::Empty) }
+}
+
+async fn read_originals(share: &SharePartition, letters: &[Letter]) -> Result<BTreeMap<Offset, Original>, StepError> {
+    let mut found: BTreeMap<Offset, Original> = letters.iter().map(|it| (it.offset, Original::Replaced)).collect();
+    let source = share.source.clone();
+    let read = move || {
+        for_each_record(&source, Vec::from_iter(found.keys().copied()), |offset, record| {
+            match record {
+                Some(record) => found.insert(offset, Original::Found(record.key.map(KeyHash::of))),
+                None if offset < source.status().log_start => found.insert(offset, Original::Deleted),
+                None => None,
+            };
+            true
+        })
+        .map(|()| found)
+    };
+    Ok(threads::spawn_blocking(read).await.map_err(|_| ShareError::Unloaded)??)
+}
+
+fn mark_used(progress: &mut RedriveProgress, letters: TopicPartition, end: Offset) {
+    let partition = Some(key_of(letters));
+    progress.used.retain(|range| range.partition != partition);
+    progress.used.insert(0, LetterRange { partition, end: end.0, ..LetterRange::default() });
+    progress.used.truncate(USED_RANGES_MAX);
+}
+
+fn store(share: &SharePartition, progress: RedriveProgress) {
+    share.update(|state| state.machine.change_extras().redrive = Some(progress));
+}

@@ -1,0 +1,115 @@
+//! Writes and reads the control records in which a schedule keeps its steps and its index.
+//!
+//! ```text
+//! key    version i16 (0) · type i16 (0x4857) · the number of the entry's field, one byte
+//! value  a protobuf `ScheduleEntry`
+//! ```
+//!
+//! Each record is a batch of its own, without a producer. Consumers skip control batches, and clients cannot write them.
+
+use super::types::ScheduleError;
+use crate::lookup::Piece;
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_platform::clock;
+use highwater_proto::metadata::schedule_entry::Kind;
+use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleStep};
+use highwater_records::batch::BatchAt;
+use highwater_records::builder::BatchBuilder;
+use highwater_records::record::Records;
+use highwater_records::validate::ValidBatches;
+use highwater_replica::partition::Partition;
+use prost::Message;
+use std::ops::Range;
+
+const KEY_START: [u8; 4] = [0, 0, 0x48, 0x57];
+const STEP: u8 = 1;
+const CHECKPOINT: u8 = 2;
+const BLOCK: u8 = 3;
+pub(super) const READ_BYTES: usize = 1 << 20;
+
+/// Appends the entries in this leader epoch, and waits until all in-sync replicas have them. Returns the first offset.
+pub(super) async fn append(
+    source: &Partition,
+    epoch: LeaderEpoch,
+    entries: Vec<Kind>,
+) -> Result<Offset, ScheduleError> {
+    let mut bytes = Vec::new();
+    for kind in entries {
+        let number = match kind {
+            Kind::Step(_) => STEP,
+            Kind::Checkpoint(_) => CHECKPOINT,
+            Kind::Block(_) => BLOCK,
+        };
+        let (key, value) = ([&KEY_START[..], &[number]].concat(), ScheduleEntry { kind: Some(kind) }.encode_to_vec());
+        let mut batch = BatchBuilder::new().control();
+        batch.append(clock::wall_ms(), Some(&key), Some(&value), &[]);
+        bytes.extend_from_slice(&batch.build()?);
+    }
+    let outcome = source.append_in(&ValidBatches::from_broker(bytes.into())?, -1, epoch)?;
+    if let Some(wait) = outcome.wait {
+        wait.0.await.map_err(|_| ScheduleError::Deposed)??;
+    }
+    Ok(outcome.appended.base_offset)
+}
+
+/// The end of a journal.
+#[derive(Default)]
+pub(super) struct Tail {
+    /// `None` if there has been none, or if the log starts behind it.
+    pub checkpoint: Option<ScheduleCheckpoint>,
+    /// The steps after the checkpoint, the newest first.
+    pub steps: Vec<ScheduleStep>,
+    /// The offset of the newest step or checkpoint.
+    pub last: Option<Offset>,
+}
+
+/// Reads the log back to its last checkpoint. A log can only be read forward, so it reads ever longer stretches.
+pub(super) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, ScheduleError> {
+    let (mut tail, mut end, mut length) = (Tail::default(), log.end, 16);
+    while end > log.start {
+        let start = log.start.max(end + -length);
+        let (mut entries, mut next) = (Vec::new(), start);
+        while next < end {
+            let piece = Piece::read(source, next, READ_BYTES, false)?;
+            for found in piece.batches.iter().filter(|found| (next..end).contains(&found.header.base_offset)) {
+                entries
+                    .extend(entry_in(&piece, found, &[STEP, CHECKPOINT])?.map(|kind| (found.header.base_offset, kind)));
+            }
+            next = piece.end;
+        }
+        for (offset, kind) in entries.into_iter().rev() {
+            tail.last.get_or_insert(offset);
+            match kind {
+                Kind::Checkpoint(checkpoint) => return Ok(Tail { checkpoint: Some(checkpoint), ..tail }),
+                Kind::Step(step) => tail.steps.push(step),
+                Kind::Block(_) => {}
+            }
+        }
+        (end, length) = (start, length.saturating_mul(2));
+    }
+    Ok(tail)
+}
+
+pub(super) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleBlock, ScheduleError> {
+    let piece = Piece::read(source, offset, 1, false)?;
+    let found = piece.batches.first().filter(|found| found.header.base_offset == offset);
+    match found.map(|found| entry_in(&piece, found, &[BLOCK])).transpose()?.flatten() {
+        Some(Kind::Block(block)) => Ok(block),
+        _ => Err(ScheduleError::Index(offset)),
+    }
+}
+
+/// Returns `None` unless the batch holds an entry of one of the `wanted` kinds.
+fn entry_in(piece: &Piece, found: &BatchAt, wanted: &[u8]) -> Result<Option<Kind>, ScheduleError> {
+    if !found.header.is_control() || found.header.has_producer() {
+        return Ok(None);
+    }
+    let records = Records::open(found.of(&piece.bytes), 0)?;
+    let Some(record) = records.iter().next().transpose()? else { return Ok(None) };
+    match record.key.and_then(|key| key.strip_prefix(&KEY_START)) {
+        Some([number]) if wanted.contains(number) => ScheduleEntry::decode(record.value.unwrap_or_default())
+            .map(|entry| entry.kind)
+            .map_err(|_| ScheduleError::Index(found.header.base_offset)),
+        _ => Ok(None),
+    }
+}

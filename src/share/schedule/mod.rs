@@ -1,0 +1,21 @@
+//! Delivers the records of schedule topics to their targets when they are due.
+//!
+//! ```text
+//! schedules: a task for each partition that this broker leads
+//!    task ─→ scheduler ─→ index: the pending records by due time ─→ due_records: their bytes
+//!      ├→ clock: the time that most brokers agree on
+//!      ├→ journal: stores the step in the partition's own log, with acks=all
+//!      └→ `transfer`: appends the records to the target, exactly once
+//! ```
+//!
+//! The steps and the index are control records in the partition's log. So replication, truncation, repair, the bucket
+//! and links treat them like the records that they are about, and followers need to know nothing.
+
+pub mod clock;
+mod due_records;
+mod index;
+mod journal;
+mod scheduler;
+pub mod schedules;
+mod task;
+pub mod types;

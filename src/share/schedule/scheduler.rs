@@ -1,0 +1,188 @@
+//! The state of one partition's schedule on its leader. Its methods read the log, so they need a thread that may block.
+
+use super::due_records::{DueRecords, entry_of};
+use super::index::{Index, chunk_records};
+use super::journal::{self, READ_BYTES, Tail};
+use super::types::ScheduleError;
+use crate::lookup::{BATCH_BYTES_MAX, Piece, for_each_record};
+use crate::transfer::offsets_of;
+use highwater_ids::Offset;
+use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleChunk, Transfer};
+use highwater_records::builder::{BatchBuilder, RECORD_START_BYTES_MAX};
+use highwater_records::record::Records;
+use highwater_replica::partition::Partition;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The most records in one step.
+const STEP_RECORDS_MAX: usize = 2_000;
+/// A turn reads about this many bytes for new records, and as many for a step. Due records wait meanwhile.
+const TURN_BYTES_MAX: usize = 4 << 20;
+/// A checkpoint is due after this many bytes of the log, because a new leader reads them again.
+const CHECKPOINT_BYTES: usize = 32 << 20;
+
+/// Invariant: each committed record below `scanned_end` is in the index, in the step under way, or delivered. Of the
+/// later ones, only those in `delivered` are delivered.
+pub(super) struct Scheduler {
+    source: Arc<Partition>,
+    pub index: Index,
+    pub scanned_end: Offset,
+    /// Records that a former leader delivered after its last checkpoint, until the scan has passed them.
+    delivered: BTreeSet<Offset>,
+    /// The log's end at the time of the load.
+    loaded_end: Offset,
+    /// The log's start as this leader found or set it.
+    pub log_start: Offset,
+    /// The newest step.
+    pub transfer: Option<Transfer>,
+    /// The offset of the journal entry that holds it.
+    pub last_entry: Option<Offset>,
+    /// The bytes that were scanned, and the records that were delivered, since the last checkpoint.
+    since_checkpoint: (usize, usize),
+    records: DueRecords,
+}
+
+/// Due records that have left the index.
+pub(super) struct Planned {
+    pub offsets: Vec<Offset>,
+    pub taken: BTreeMap<i64, u32>,
+    pub batch: BatchBuilder,
+}
+
+impl Scheduler {
+    /// All of `log` must be below the high watermark.
+    pub(super) fn load(
+        source: Arc<Partition>,
+        log: Range<Offset>,
+        records: DueRecords,
+    ) -> Result<Scheduler, ScheduleError> {
+        let Tail { checkpoint, steps, last } = journal::read_tail(&source, log.clone())?;
+        let ScheduleCheckpoint { scanned_end, mut transfer, chunks } = checkpoint.unwrap_or_default();
+        let (mut index, scanned_end) = (Index::of(chunks), log.start.max(Offset(scanned_end)));
+        let (mut delivered, mut stepped) = (BTreeSet::new(), 0);
+        for step in steps.into_iter().rev() {
+            index.advance(&step.taken);
+            transfer = step.transfer;
+            let offsets = transfer.as_ref().map(offsets_of).unwrap_or_default();
+            stepped += offsets.len();
+            delivered.extend(offsets.into_iter().filter(|offset| *offset >= scanned_end));
+        }
+        index.follow_start(log.start, &mut |offset| journal::read_block(&source, offset))?;
+        let (log_start, since_checkpoint) = (log.start, (0, stepped));
+        Ok(Scheduler {
+            source,
+            index,
+            scanned_end,
+            delivered,
+            loaded_end: log.end,
+            log_start,
+            transfer,
+            last_entry: last,
+            since_checkpoint,
+            records,
+        })
+    }
+
+    /// Returns the step whose records the target may not have yet.
+    pub(super) fn step_under_way(&self) -> Option<&Transfer> {
+        self.transfer.as_ref().filter(|step| !step.offsets.is_empty())
+    }
+
+    /// Whether the index has all committed records that the log had at the time of the load.
+    pub(super) fn has_scanned_old_records(&self) -> bool {
+        self.scanned_end >= self.loaded_end || self.scanned_end >= self.source.status().last_stable
+    }
+
+    /// Returns an offset below which all records are delivered.
+    pub(super) fn oldest(&self) -> Option<Offset> {
+        self.step_under_way().into_iter().flat_map(offsets_of).chain(self.index.oldest()).min()
+    }
+
+    /// Adds the next committed records to the index.
+    pub(super) fn scan(&mut self, last_stable: Offset) -> Result<(), ScheduleError> {
+        let mut bytes = 0;
+        while self.scanned_end < last_stable && bytes < TURN_BYTES_MAX {
+            let piece = Piece::read(&self.source, self.scanned_end, READ_BYTES, true)?;
+            bytes += piece.bytes.len();
+            self.since_checkpoint.0 += piece.bytes.len();
+            for found in piece.batches.iter().filter(|found| !found.header.is_control()) {
+                for record in &Records::open(found.of(&piece.bytes), BATCH_BYTES_MAX)? {
+                    let record = record?;
+                    if record.offset < self.scanned_end {
+                        continue;
+                    }
+                    if self.index.fresh_count() >= chunk_records() && self.delivered.is_empty() {
+                        return Ok(());
+                    }
+                    if !self.delivered.remove(&record.offset) {
+                        self.index.add(entry_of(&record));
+                    }
+                    self.scanned_end = record.offset + 1;
+                }
+            }
+            self.scanned_end = piece.end;
+            self.delivered = self.delivered.split_off(&piece.end);
+        }
+        Ok(())
+    }
+
+    /// Takes the next due records out of the index, as many as fit into one batch. The caller must store their step, or
+    /// else drop this scheduler.
+    pub(super) fn plan(&mut self, now_ms: i64, bytes_max: usize) -> Result<Option<Planned>, ScheduleError> {
+        let mut picks = self.index.due(now_ms, STEP_RECORDS_MAX, &mut |at| journal::read_block(&self.source, at))?;
+        let (mut batch, mut count) = (BatchBuilder::new(), 0);
+        self.records.read_bytes = 0;
+        while let Some((entry, _)) = picks.get(count).filter(|_| self.records.read_bytes < TURN_BYTES_MAX) {
+            if let Some(content) = self.records.content(&self.source, *entry)? {
+                if !batch.is_empty() && batch.size() + RECORD_START_BYTES_MAX + content.len() > bytes_max {
+                    break;
+                }
+                batch.append_content(now_ms, content);
+            }
+            count += 1;
+        }
+        picks.truncate(count);
+        let Some((last, _)) = picks.last() else { return Ok(None) };
+        self.records.forget_through(*last);
+        self.since_checkpoint.1 += count;
+        let offsets = picks.iter().map(|(entry, _)| entry.offset).collect();
+        Ok(Some(Planned { offsets, taken: self.index.remove(&picks), batch }))
+    }
+
+    /// Makes the batch of the step under way again.
+    pub(super) fn batch_again(&self, now_ms: i64) -> Result<BatchBuilder, ScheduleError> {
+        let offsets = self.step_under_way().map(offsets_of).unwrap_or_default();
+        let mut contents = BTreeMap::new();
+        for_each_record(&self.source, BTreeSet::from_iter(offsets.iter().copied()), |offset, record| {
+            contents.extend(record.map(|record| (offset, record.content().to_vec())));
+            true
+        })?;
+        let mut batch = BatchBuilder::new();
+        offsets
+            .iter()
+            .filter_map(|offset| contents.get(offset))
+            .for_each(|content| batch.append_content(now_ms, content));
+        Ok(batch)
+    }
+
+    pub(super) fn needs_checkpoint(&self) -> bool {
+        let (bytes, stepped) = self.since_checkpoint;
+        let is_long = bytes >= CHECKPOINT_BYTES || stepped.max(self.index.fresh_count()) >= chunk_records();
+        self.delivered.is_empty() && (is_long || self.index.has_purged(self.log_start))
+    }
+
+    /// Begins a checkpoint, and returns its new chunk. The caller must finish it, or else drop this scheduler.
+    pub(super) fn seal(&mut self) -> Result<(ScheduleChunk, Vec<ScheduleBlock>), ScheduleError> {
+        self.since_checkpoint = (0, 0);
+        self.index.seal(self.log_start, &mut |offset| journal::read_block(&self.source, offset))
+    }
+
+    pub(super) fn checkpoint(&self) -> ScheduleCheckpoint {
+        ScheduleCheckpoint {
+            scanned_end: self.scanned_end.0,
+            transfer: self.transfer.clone(),
+            chunks: self.index.chunks(),
+        }
+    }
+}
