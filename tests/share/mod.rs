@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! story      the same steps for Java, franz-go and librdkafka, through `worker`
+//! workers    the workers of the manual, with slow jobs, back-off, delays and order by key
 //! topics     transactions, compaction, tiers and mirrors, with these clients
 //! tools      kafka-share-groups and the console share consumer
 //! crowd      many workers on one partition
@@ -26,3 +27,4 @@ mod tools;
 mod topics;
 mod upgrade;
 mod worker;
+mod workers;
