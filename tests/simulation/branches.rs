@@ -24,6 +24,10 @@ pub const ALL: &[(&str, &str)] = &[
     ("tombstones of offsets retried", "cannot delete the offsets of a deleted topic"),
     ("share state retried", "a share group cannot "),
     ("reset refused for dead letters", "refused to reset or delete a share group whose dead letters wait"),
+    ("keys read again", ""),
+    ("step of a former leader", ""),
+    ("checkpoint of a schedule", ""),
+    ("schedule held up", "a schedule cannot deliver records"),
     // Transactions and compaction.
     ("transactional ids loaded", "loaded transactional ids"),
     ("transaction timed out", "aborting a transaction that timed out"),

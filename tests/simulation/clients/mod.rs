@@ -4,13 +4,14 @@
 //! producer: sequences, retries ─┐
 //! reader: fetches, checked ─────┼→ client: metadata, coordinators, connections ─→ the simulated network
 //! transactional ────────────────┤
-//! topics ───────────────────────┘
+//! topics, configs ──────────────┘
 //! ```
 //!
 //! They behave as Java's client does: they keep stale metadata until an error, and retry what Kafka calls retriable. Any
 //! other error fails the run, because a well-behaved client must never get one.
 
 pub mod client;
+pub mod configs;
 pub mod group_coordinator;
 mod offsets;
 pub mod producer;

@@ -69,16 +69,25 @@ impl Producer {
 
     /// Encodes the next batch, and uses up its sequence numbers.
     pub fn batch(&mut self, records: &[NewRecord]) -> Bytes {
+        self.batch_with(records.len(), |batch| {
+            for (key, value) in records {
+                batch.append(clock::wall_ms(), key.as_deref(), value.as_deref(), &[]);
+            }
+        })
+    }
+
+    /// Encodes the next batch from the `count` records that `fill` appends.
+    pub fn batch_with(&mut self, count: usize, fill: impl FnOnce(&mut BatchBuilder)) -> Bytes {
         let codec = if self.client.chance().one_in(8) { Compression::Snappy } else { Compression::None };
         let mut batch = BatchBuilder::new().compression(codec);
         if let Some((id, epoch)) = self.identity {
             batch = batch.producer(ProducerId(id), ProducerEpoch(epoch), self.next_sequence);
-            self.next_sequence += records.len() as i32;
+            self.next_sequence += count as i32;
         }
         if self.transactional_id.is_some() {
             batch = batch.transactional();
         }
-        records.iter().for_each(|(key, value)| batch.append(clock::wall_ms(), key.as_deref(), value.as_deref(), &[]));
+        fill(&mut batch);
         batch.build().expect("the batch has records")
     }
 

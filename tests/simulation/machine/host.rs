@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 /// The wall clock at the beginning of every run: 2027-01-01.
-pub(super) const FIRST_WALL_MS: i64 = 1_798_761_600_000;
+pub const FIRST_WALL_MS: i64 = 1_798_761_600_000;
 /// A host has been up for this long, so that code may subtract from its monotonic clock.
 const UPTIME: Duration = Duration::from_secs(30 * 86_400);
 const MILLION: i64 = 1_000_000;
@@ -23,6 +23,8 @@ struct State {
     since: Duration,
     drift_ppm: i64,
     wall_offset_ms: i64,
+    /// The true time and the wall clock's lead in milliseconds, before and after each change of the clocks.
+    leads: Vec<(Duration, i64)>,
 }
 
 thread_local! {
@@ -33,7 +35,8 @@ impl Host {
     pub fn add(name: &str) -> Host {
         let (name, since) = (name.to_string(), Duration::ZERO);
         HOSTS.with_borrow_mut(|hosts| {
-            hosts.push(State { name, is_powered: true, shown: since, since, drift_ppm: 0, wall_offset_ms: 0 });
+            let leads = Vec::new();
+            hosts.push(State { name, is_powered: true, shown: since, since, drift_ppm: 0, wall_offset_ms: 0, leads });
             Host(hosts.len() - 1)
         })
     }
@@ -60,13 +63,30 @@ impl Host {
 
     /// Moves the wall clock, forward or back. The monotonic clock stays.
     pub fn jump_wall_clock(self, by_ms: i64) {
-        self.with(|state| state.wall_offset_ms += by_ms);
+        self.change_clocks(|state| state.wall_offset_ms += by_ms);
     }
 
     /// Lets both clocks run faster or slower than true time, by parts in a million.
     pub fn set_drift(self, drift_ppm: i64) {
         assert!(drift_ppm > -MILLION, "a monotonic clock goes forward");
-        self.with(|state| (state.shown, state.since, state.drift_ppm) = (state.elapsed(), queue::now(), drift_ppm));
+        self.change_clocks(|it| (it.shown, it.since, it.drift_ppm) = (it.elapsed(), queue::now(), drift_ppm));
+    }
+
+    /// Returns by how many milliseconds the wall clock has led true time, from `since` or earlier until now. The lead
+    /// has moved straight from each value to the next.
+    pub fn leads_ms(self, since: Duration) -> Vec<i64> {
+        self.with(|state| {
+            let first = state.leads.partition_point(|(at, _)| *at < since).saturating_sub(1);
+            state.leads[first..].iter().map(|(_, lead_ms)| *lead_ms).chain([state.lead_ms()]).collect()
+        })
+    }
+
+    fn change_clocks(self, change: impl FnOnce(&mut State)) {
+        self.with(|state| {
+            state.leads.push((queue::now(), state.lead_ms()));
+            change(state);
+            state.leads.push((queue::now(), state.lead_ms()));
+        });
     }
 
     /// Converts a span on this host's clock to true time, rounded up.
@@ -87,6 +107,10 @@ impl Host {
 }
 
 impl State {
+    fn lead_ms(&self) -> i64 {
+        self.wall_offset_ms + (self.elapsed().as_micros() as i64 - queue::now().as_micros() as i64) / 1_000
+    }
+
     fn elapsed(&self) -> Duration {
         let span = queue::now() - self.since;
         if self.drift_ppm == 0 {

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 /// The most nodes that the workloads add to a cluster.
 const JOINING_MAX: usize = 3;
-/// Workloads that cannot share a cluster. `tier` and `schemas` need the newest level, and `health` expects nodes of one
-/// release.
-const RIVALS: [(&str, &str); 3] = [("upgrade", "tier"), ("upgrade", "schemas"), ("upgrade", "health")];
+/// Workloads that cannot share a cluster. `health` expects nodes of one release, and the others need the newest level.
+const RIVALS: [(&str, &str); 5] =
+    [("upgrade", "tier"), ("upgrade", "schemas"), ("upgrade", "delays"), ("upgrade", "jobs"), ("upgrade", "health")];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -170,6 +170,12 @@ impl Plan {
 
     pub fn has_fault(&self, kind: Kind) -> bool {
         self.faults.iter().chain(&self.lasting).any(|fault| fault.kind == kind)
+    }
+
+    /// Returns how many times as fast as true time the fastest clock runs.
+    pub fn fastest_clock_rate(&self) -> f64 {
+        let drifts = self.faults.iter().chain(&self.lasting).filter(|fault| fault.kind == Kind::ClockDrift);
+        1.0 + drifts.map(|drift| drift.amount).fold(0, i64::max) as f64 / 1e6
     }
 
     pub fn to_toml(&self) -> String {

@@ -75,9 +75,13 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("lanes", &[1, 2, 3]),
     ("logs that share syncs", &[256, 2]),
     ("open files", &[1 << 20, 64]),
+    ("schedule block records", &[2, 8, 1_024]),
+    ("schedule chunk blocks", &[2, 4, 64]),
     ("segments in a page", &[4, 2, 1_024]),
     ("snapshot entries", &[30, 10, 10_000]),
+    ("swept runs", &[1, 3, 256]),
     ("tail bytes", &[24 << 20, 2_000, 20_000]),
+    ("whole runs", &[0, 4, 128]),
 ];
 
 impl Shape {

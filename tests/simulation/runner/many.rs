@@ -104,6 +104,8 @@ fn workload_of(bug: Bug) -> &'static str {
         Bug::LinkSkipsBatch => "link",
         Bug::DropBeforeUpload => "tier",
         Bug::ConfirmBeforeStore => "queue",
+        Bug::TrustOwnClock | Bug::RenumberSteps => "delays",
+        Bug::ForgetKeyLocks | Bug::ForgetUsedLetters => "jobs",
         Bug::ReuseSchemaIds | Bug::StaleSchemas => "schemas",
         _ => "plain",
     }

@@ -36,6 +36,8 @@ const ALL: &[Workload] = &[
     Workload { name: "recovery", configure: |_| {}, play: |run| Box::pin(super::recovery::play(run)) },
     Workload { name: "upgrade", configure: |_| {}, play: |run| Box::pin(super::upgrade::play(run)) },
     Workload { name: "schemas", configure: super::schemas::configure, play: |run| Box::pin(super::schemas::play(run)) },
+    Workload { name: "delays", configure: |_| {}, play: |run| Box::pin(super::delays::play(run)) },
+    Workload { name: "jobs", configure: super::queue::configure, play: |run| Box::pin(super::jobs::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

@@ -3,8 +3,10 @@
 
 mod balancer;
 mod commands;
+mod delays;
 mod groups;
 mod health;
+mod jobs;
 pub mod link;
 mod list;
 mod operator;

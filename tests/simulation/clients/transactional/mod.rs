@@ -6,6 +6,7 @@
 //! ```
 
 mod id;
+mod lenient;
 mod producer;
 mod requests;
 

@@ -1,6 +1,6 @@
 //! One worker's place in the share group.
 
-use super::state::{GROUP, REQUEST_TIMEOUT, SESSION_MS, TOPIC};
+use super::state::{REQUEST_TIMEOUT, SESSION_MS};
 use crate::clients::client::Client;
 use crate::clients::group_coordinator::GroupCoordinator;
 use crate::machine::now_ms;
@@ -17,6 +17,8 @@ const LEAVE: i32 = -1;
 pub struct Membership {
     client: Rc<Client>,
     coordinator: GroupCoordinator,
+    /// The name of the group and of its topic.
+    pub queue: &'static str,
     pub id: String,
     pub partitions: RefCell<Vec<i32>>,
     /// The time through which the worker was surely in the group without a break.
@@ -25,9 +27,9 @@ pub struct Membership {
 
 impl Membership {
     /// The heartbeats need a client of their own, because a share session ends with its connection.
-    pub fn new(client: Rc<Client>, id: String) -> Membership {
-        let coordinator = GroupCoordinator::new(&client, GROUP);
-        Membership { client, coordinator, id, partitions: RefCell::default(), sure_ms: Cell::default() }
+    pub fn new(client: Rc<Client>, queue: &'static str, id: String) -> Membership {
+        let coordinator = GroupCoordinator::new(&client, queue);
+        Membership { client, coordinator, queue, id, partitions: RefCell::default(), sure_ms: Cell::default() }
     }
 
     pub fn has_lasted_since(&self, then_ms: u32) -> bool {
@@ -39,7 +41,7 @@ impl Membership {
     pub async fn stay(&self) {
         let (mut epoch, mut has_failed) = (JOIN, true);
         loop {
-            let topics = std::mem::replace(&mut has_failed, true).then(|| vec![topic_name(TOPIC)]);
+            let topics = std::mem::replace(&mut has_failed, true).then(|| vec![topic_name(self.queue)]);
             let (request, sent_ms) = (self.heartbeat(epoch).with_subscribed_topic_names(topics), now_ms());
             match self.coordinator.attempt(VERSION, &request, REQUEST_TIMEOUT, |response| response.error_code).await {
                 None => {}
@@ -70,7 +72,7 @@ impl Membership {
     }
 
     fn heartbeat(&self, epoch: i32) -> ShareGroupHeartbeatRequest {
-        let request = ShareGroupHeartbeatRequest::default().with_group_id(GroupId(text(GROUP)));
+        let request = ShareGroupHeartbeatRequest::default().with_group_id(GroupId(text(self.queue)));
         request.with_member_id(text(&self.id)).with_member_epoch(epoch)
     }
 }

@@ -6,11 +6,14 @@
 //!       └→ reset: stops the workers, and moves the group's start
 //! ```
 
-mod membership;
+pub(super) mod membership;
 mod play;
 mod reset;
-mod session;
+pub(super) mod session;
 mod state;
 mod worker;
 
 pub use self::play::{configure, play};
+pub(super) use self::play::{configure_group, wait_for_starts};
+pub(super) use self::state::{LOCK_DURATION_MS, PROGRESS_MAX, REQUEST_TIMEOUT};
+pub(super) use self::worker::is_not_held;

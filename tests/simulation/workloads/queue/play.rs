@@ -3,6 +3,7 @@
 use super::state::{DEAD_LETTERS, GROUP, LOCK_DURATION_MS, PROGRESS_MAX, Queue, REQUEST_TIMEOUT, SESSION_MS, TOPIC};
 use super::{reset, worker};
 use crate::clients::client::{Client, check};
+use crate::clients::configs::ResourceType;
 use crate::clients::group_coordinator::GroupCoordinator;
 use crate::clients::reader::{LATEST, Reader};
 use crate::plan::shape::Configs;
@@ -16,15 +17,11 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId, IncrementalAlterConfigsRequest,
-};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-const GROUP_RESOURCE: i8 = 32;
 const JUDGING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub fn configure(configs: &mut Configs) {
@@ -49,7 +46,8 @@ pub async fn play(run: Rc<Run>) {
     let (traffic, checker) = (Traffic::new(&run, TOPIC, chance.between(1, 3) as i32), Client::new(&run.cluster, GROUP));
     checker.create_topic(TOPIC, traffic.partitions, &[]).await;
     checker.create_topic(DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")]).await;
-    configure_group(&checker, *chance.choose(&[2_000, 12])).await;
+    let locks_max = *chance.choose(&["2000", "12"]);
+    configure_group(&checker, GROUP, DEAD_LETTERS, &[("share.partition.max.record.locks", locks_max)]).await;
     let has_resets = chance.one_in(2);
     if has_resets {
         create_group(&checker, traffic.partitions).await;
@@ -89,24 +87,20 @@ pub async fn play(run: Rc<Run>) {
 }
 
 /// Sets the configs through each broker, because a broker responds once it has applied them itself.
-async fn configure_group(checker: &Client, locks_max: u32) {
+/// The group's topic has its name.
+pub async fn configure_group(checker: &Client, group: &str, dead_letters: &str, own: &[(&str, &str)]) {
     let configs = [
         ("share.auto.offset.reset", "earliest"),
         ("share.delivery.count.limit", &DELIVERIES_MAX.to_string()),
-        ("share.partition.max.record.locks", &locks_max.to_string()),
-        ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
+        ("errors.deadletterqueue.topic.name", dead_letters),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    let configs = configs.map(|(name, it)| AlterableConfig::default().with_name(text(name)).with_value(Some(text(it))));
-    let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_resource_name(text(GROUP));
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs.into())]);
+    let configs = [&configs, own].concat();
     for broker in checker.cluster.brokers() {
         within(PROGRESS_MAX, "the share group was not configured", async || {
-            checker.leader(TOPIC, 0).await.map_err(|failure| failure.to_string())?;
-            checker.forget_leader(TOPIC, 0);
-            let response = checker.call(broker.id, 1, &request, REQUEST_TIMEOUT).await.map_err(|it| it.to_string())?;
-            let result = &response.responses[0];
-            check(result.error_code).map_err(|failure| format!("{failure}: {:?}", result.error_message))
+            checker.leader(group, 0).await.map_err(|failure| failure.to_string())?;
+            checker.forget_leader(group, 0);
+            checker.set_configs(Some(broker.id), (ResourceType::Group, group), &configs).await
         })
         .await;
     }
@@ -132,18 +126,23 @@ async fn create_group(checker: &Rc<Client>, partitions: i32) {
 async fn wait_for_the_ends(queue: &Queue, checker: &Rc<Client>) {
     let ends = queue.traffic.history.borrow().high_watermarks.clone();
     let ends = BTreeMap::from_iter(ends.into_iter().map(|(place, end)| (i32::from(place), end)));
-    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(GROUP))).with_topics(None);
+    wait_for_starts(checker, GROUP, &ends).await;
+    queue.history.borrow_mut().starts = ends;
+}
+
+/// Waits until the group's start offsets are `ends`.
+pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, ends: &BTreeMap<i32, i64>) {
+    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-    let coordinator = GroupCoordinator::new(checker, GROUP);
+    let coordinator = GroupCoordinator::new(checker, name);
     while_moving(PROGRESS_MAX, "the share group finished no more records", async || {
         let described = coordinator.attempt(0, &request, REQUEST_TIMEOUT, |it| it.groups[0].error_code).await;
         let (_, response) = described.ok_or("DescribeShareGroupOffsets fails")?;
         let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
         let starts = BTreeMap::from_iter(rows.map(|row| (row.partition_index, row.start_offset)));
-        if starts == ends { Ok(()) } else { Err(format!("it is at {starts:?} of {ends:?}")) }
+        if starts == *ends { Ok(()) } else { Err(format!("it is at {starts:?} of {ends:?}")) }
     })
     .await;
-    queue.history.borrow_mut().starts = ends;
 }
 
 async fn read_back_and_judge(queue: &Queue, checker: &Rc<Client>) {

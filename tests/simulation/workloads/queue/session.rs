@@ -1,6 +1,7 @@
 //! A share session for one partition. It stays with a broker until that fails or sends it on.
 
-use super::state::{GROUP, REQUEST_TIMEOUT, TOPIC};
+use super::membership::Membership;
+use super::state::REQUEST_TIMEOUT;
 use crate::clients::client::{Client, Failure, Leader, check};
 use chaos_checker::history::Value;
 use chaos_checker::history::queue::Decision;
@@ -21,6 +22,8 @@ const DECOMPRESSED_MAX: usize = 1 << 20;
 
 pub struct Session {
     client: Rc<Client>,
+    /// The name of the group and of its topic.
+    queue: &'static str,
     member: String,
     leader: Leader,
     pub partition: i32,
@@ -42,17 +45,17 @@ pub struct Reply {
 }
 
 impl Session {
-    pub async fn new(client: &Rc<Client>, member: &str, partition: i32) -> Result<Session, Failure> {
-        let leader = client.leader(TOPIC, partition).await?;
+    pub async fn new(client: &Rc<Client>, member: &Membership, partition: i32) -> Result<Session, Failure> {
+        let leader = client.leader(member.queue, partition).await?;
         let records_max = *client.chance().choose(&[2, 10]);
         let acquire_mode = client.chance().between(0, 2) as i8;
-        let (client, member) = (client.clone(), member.to_string());
-        Ok(Session { client, member, leader, partition, next_epoch: OPEN_SESSION, records_max, acquire_mode })
+        let (client, queue, member) = (client.clone(), member.queue, member.id.clone());
+        Ok(Session { client, queue, member, leader, partition, next_epoch: OPEN_SESSION, records_max, acquire_mode })
     }
 
     /// Returns the leader epoch, if the session's broker takes itself for the leader.
     pub async fn leader_epoch(&self) -> Option<i32> {
-        let request = metadata_of_topics([TOPIC]);
+        let request = metadata_of_topics([self.queue]);
         let response = self.client.call(self.leader.broker, 12, &request, REQUEST_TIMEOUT).await.ok()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let led = partitions.find(|it| (it.partition_index, it.leader_id.0) == (self.partition, self.leader.broker))?;
@@ -68,7 +71,7 @@ impl Session {
         let partition = FetchPartition::default().with_partition_index(self.partition);
         let partitions = vec![partition.with_acknowledgement_batches(batches.collect())];
         let request = ShareFetchRequest {
-            group_id: Some(text(GROUP)),
+            group_id: Some(text(self.queue)),
             member_id: Some(text(&self.member)),
             share_session_epoch: self.take_epoch(),
             max_wait_ms: 500,
@@ -105,7 +108,7 @@ impl Session {
         let partition = AcknowledgePartition::default().with_partition_index(self.partition);
         let partitions = vec![partition.with_acknowledgement_batches(batches.collect())];
         let request = ShareAcknowledgeRequest {
-            group_id: Some(text(GROUP)),
+            group_id: Some(text(self.queue)),
             member_id: Some(text(&self.member)),
             share_session_epoch: self.take_epoch(),
             is_renew_ack: false,

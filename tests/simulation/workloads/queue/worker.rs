@@ -3,7 +3,7 @@
 
 use super::membership::Membership;
 use super::session::{Acquired, Session};
-use super::state::{LOCK_DURATION_MS, Queue};
+use super::state::{GROUP, LOCK_DURATION_MS, Queue};
 use crate::clients::client::{Client, Failure};
 use crate::machine::{self, now_ms};
 use crate::report;
@@ -51,7 +51,8 @@ pub async fn keep_running(queue: Rc<Queue>, number: u16) {
         }
         let id = format!("worker-{number}.{process}");
         let [client, of_heartbeats] = ["", "-heartbeats"].map(|end| Client::new(&queue.run.cluster, id.clone() + end));
-        let worker = Worker { queue: queue.clone(), number, client, membership: Membership::new(of_heartbeats, id) };
+        let worker =
+            Worker { queue: queue.clone(), number, client, membership: Membership::new(of_heartbeats, GROUP, id) };
         queue.running.set(queue.running.get() + 1);
         if matches!(select(pin!(worker.work()), pin!(worker.membership.stay())).await, Either::Left((Fate::Lives, _))) {
             worker.membership.leave().await;
@@ -61,7 +62,7 @@ pub async fn keep_running(queue: Rc<Queue>, number: u16) {
 }
 
 /// A new leader epoch forgets the locks. As in Kafka, an offset above all that it has delivered is an invalid request.
-fn is_not_held(failure: Failure) -> bool {
+pub fn is_not_held(failure: Failure) -> bool {
     matches!(failure, Failure::Refused(InvalidRecordState | InvalidRequest))
 }
 
@@ -89,7 +90,7 @@ impl Worker {
 
     /// Fetches and acknowledges in one session, until the worker turns to another partition.
     async fn work_on(&self, partition: i32) -> Result<Fate, Failure> {
-        let mut session = Session::new(&self.client, &self.membership.id, partition).await?;
+        let mut session = Session::new(&self.client, &self.membership, partition).await?;
         // The leader epoch of the session's broker, and the time since which the worker has known it.
         let mut epoch = session.leader_epoch().await.map(|epoch| (epoch, now_ms()));
         // The places in the history of the records that the worker holds.

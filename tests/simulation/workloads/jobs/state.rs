@@ -1,0 +1,19 @@
+//! The state that the clients share with the workload.
+
+use super::ledger::Ledger;
+use crate::run::{Progress, Run};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+/// The name of the group and of its topic.
+pub const JOBS: &str = "jobs";
+/// Has one partition.
+pub const DEAD_LETTERS: &str = "dlq.jobs";
+
+pub struct Jobs {
+    pub run: Rc<Run>,
+    pub ledger: RefCell<Ledger>,
+    /// Moves for a partition when an acknowledgement is confirmed.
+    pub progress: Vec<Rc<Progress>>,
+    pub is_over: Cell<bool>,
+}
