@@ -1,4 +1,4 @@
-//! Dead letters, `group redrive`, `consume --share`, and the numbers that operators see of a share group.
+//! Dead letters, `group redrive`, delays, order by key, `consume --share`, and the numbers that operators see of them.
 
 use crate::support::metrics::{scrape, sum};
 use crate::support::{Cluster, Finished, HIGHWATER, leaders, shell, wait_for};
@@ -8,9 +8,12 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+mod delays;
 mod flags;
 mod losses;
+mod order;
 mod redrive;
+mod revive;
 
 const DEADLINE: Duration = Duration::from_secs(90);
 /// No session or lock ends because the machine stalls.
@@ -90,6 +93,19 @@ fn wait_for_console(cluster: &Cluster, page: &str, html: &str) {
     let mut lines = BufReader::new(stream).lines();
     wait_for(html, DEADLINE, || {
         lines.next().expect("the stream goes on").expect("a line").contains(html).then_some(())
+    });
+}
+
+/// Waits until the doctor has a finding with these words.
+fn wait_for_finding(cluster: &Cluster, words: &str) {
+    wait_for(words, DEADLINE, || try_run(cluster, "highwater doctor -o json").stdout().contains(words).then_some(()));
+}
+
+fn wait_for_metric(cluster: &Cluster, name: &str, value: f64) {
+    wait_for(&format!("{name} is {value}"), DEADLINE, || {
+        let pages: Vec<_> = (1..=cluster.nodes).map(|node| scrape(cluster, node)).collect::<Option<_>>()?;
+        let samples = pages.into_iter().flatten().filter(|(sample, _)| sample.split('{').next() == Some(name));
+        (samples.map(|(_, value)| value).sum::<f64>() == value).then_some(())
     });
 }
 

@@ -45,7 +45,10 @@ pub(crate) async fn around(parts: &AdminParts, image: &Image, is_chosen: impl Fn
             late_ms: of_topic().map(|led| led.late_ms).max().unwrap_or(0),
             paused: image.configs.is_on(&topic.name, PAUSED),
             problem: refusal.map(|error| error.to_string()).or_else(|| of_topic().find_map(|led| led.problem.clone())),
-            warning: as_mirror.or_else(|| queues::partition_mismatch(image, &topic.name, target)),
+            warning: as_mirror
+                .or_else(|| of_topic().find_map(|led| led.warning.clone()))
+                .or_else(|| queues::partition_mismatch(image, &topic.name, target)),
+            uncounted: of_topic().map(|led| led.uncounted).sum(),
             partition: 0,
         }
     });

@@ -65,11 +65,14 @@ pub(crate) async fn partitions_of_target(access: &ClusterAccess, configs: &HashM
 /// Warns if deleting records of the topic may cancel scheduled ones, and returns whether it did.
 pub(crate) async fn warn_of_deletion(access: &ClusterAccess, topic: &str) -> bool {
     let schedules = describe(access, topic).await.map(|found| found.schedules).unwrap_or_default();
-    let Some(own) = schedules.iter().find(|it| it.topic == topic && (it.unknown || it.scheduled > 0)) else {
+    let Some(own) = schedules.iter().find(|it| it.topic == topic && (it.unknown || it.scheduled + it.uncounted > 0))
+    else {
         return false;
     };
-    let count =
-        if own.unknown { "an unknown number of".into() } else { format!("as many as {}", thousands(own.scheduled)) };
+    let count = match own.unknown {
+        true => "an unknown number of".to_string(),
+        false => format!("as many as {}", thousands(own.scheduled + own.uncounted)),
+    };
     output::note(&format!(
         "warning: this deletes {count} scheduled records, which topic {} will never get",
         own.target

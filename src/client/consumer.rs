@@ -53,8 +53,8 @@ pub struct ReceivedRecord {
     pub headers: Vec<(Bytes, Option<Bytes>)>,
     /// Set if a share group delivered the record.
     pub delivery_count: Option<i16>,
-    /// A broker has written the record, under a producer id that no client can use.
-    pub is_from_broker: bool,
+    /// A broker has written the record as a dead letter, under a producer id that no client can use.
+    pub is_true_letter: bool,
 }
 
 /// The result of one fetch from one partition; `records` may be empty.
@@ -218,7 +218,7 @@ pub(super) fn read(
                         .map(|(key, value)| (Bytes::copy_from_slice(key), owned(value)))
                         .collect(),
                     delivery_count: None,
-                    is_from_broker: batch.header.producer_id.is_of_transfer(),
+                    is_true_letter: batch.header.producer_id.is_of_letters(),
                 });
             }
         }

@@ -3,7 +3,7 @@
 //! A topic is a schedule topic from its creation on, or never. A target on a topic that has records would move them all
 //! away from their consumers, and without its target a schedule topic would lose its records to retention.
 
-use highwater_config::schedule::TARGET;
+use highwater_config::schedule::{PAUSED, TARGET};
 use highwater_config::topic::CLEANUP_POLICY;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::schedules::TargetError;
@@ -29,7 +29,7 @@ pub(crate) fn check_new(
     beside: &NewTargets,
 ) -> Result<(), IntentError> {
     let own = |name: &str| topic.configs.get(name).map(String::as_str);
-    let Some(target) = target_in(own) else { return Ok(()) };
+    let Some(target) = target_in(own) else { return check_plain(own) };
     check_policy(own)?;
     if let Some((schedule, _)) = image.schedules().find(|(_, target)| *target == topic.name) {
         return refuse(format!(
@@ -53,7 +53,7 @@ pub(crate) fn check_change<'a>(
 ) -> Result<(), IntentError> {
     let (name, partitions) = (topic.name.as_str(), topic.partitions.len());
     match (image.schedule_target(name), target_in(own)) {
-        (None, None) => Ok(()),
+        (None, None) => check_plain(own),
         (None, Some(_)) => refuse(format!(
             "only a new topic can get {TARGET}, because the records of '{name}' would leave it; create a schedule topic"
         )),
@@ -70,6 +70,14 @@ pub(crate) fn check_change<'a>(
 
 fn target_in<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
     own(TARGET.name()).filter(|target| !target.is_empty())
+}
+
+/// An operator who pauses the target by mistake must not believe that the deliveries have stopped.
+fn check_plain<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), IntentError> {
+    match own(PAUSED.name()).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+        true => refuse(format!("{PAUSED} has no effect on a topic without {TARGET}; set it on the schedule topic")),
+        false => Ok(()),
+    }
 }
 
 fn check_policy<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), IntentError> {

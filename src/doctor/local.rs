@@ -129,7 +129,8 @@ impl LocalNode {
         let mut held: Vec<_> = queues.iter().filter(|led| led.deferred + led.blocked > 0).cloned().collect();
         held.sort_by_key(|led| Reverse((led.is_stalled, led.blocked, led.deferred)));
         let schedules = self.shares.get().map(|shares| shares.schedules().statistics()).unwrap_or_default();
-        let troubled = schedules.into_iter().filter(|led| led.problem.is_some() || led.late.as_secs() > 0);
+        let troubled =
+            schedules.into_iter().filter(|led| led.problem.is_some() || (led.late + led.held_for).as_secs() > 0);
         NodeFacts {
             node,
             version: env!("CARGO_PKG_VERSION").into(),

@@ -143,9 +143,15 @@ impl ProducerId {
     pub const NONE: ProducerId = ProducerId(-1);
     /// The ids under which brokers copy records exactly once. No client gets or may use one.
     pub const OF_TRANSFERS: std::ops::Range<i64> = 0x4857 << 48..0x4858 << 48;
+    /// Those for dead letters. Other transfers carry clients' records, which may look like letters.
+    pub const OF_LETTERS: std::ops::Range<i64> = 0x48578 << 44..0x4858 << 48;
 
     pub fn is_of_transfer(self) -> bool {
         Self::OF_TRANSFERS.contains(&self.0)
+    }
+
+    pub fn is_of_letters(self) -> bool {
+        Self::OF_LETTERS.contains(&self.0)
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn read_keys(machine: &mut Machine, key_at: impl Fn(Offset) -> Option
     let offsets = machine.runs().iter().flat_map(|run| run.offsets.start.0..run.offsets.end.0).map(Offset);
     let keys: Vec<_> = offsets.filter_map(|offset| Some((offset, key_at(offset)?))).collect();
     if let Some(token) = machine.unread_keys() {
-        machine.set_keys(token, &keys);
+        machine.set_keys(token, &keys, &[]);
     }
 }
 

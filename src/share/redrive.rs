@@ -51,7 +51,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StepError {
-    #[error("{principal} may not {operation:?} {resource} any more; grant that again, or cancel the redrive")]
+    #[error("{principal} may not {operation:?} {resource}; grant that, or cancel the redrive")]
     Denied { principal: String, operation: Operation, resource: String },
     #[error("cannot read the letters: {0}")]
     Letters(String),
@@ -60,8 +60,8 @@ pub(crate) enum StepError {
     #[error("cannot append the copies of deleted records: {0}")]
     Copies(#[from] SendError),
     #[error(
-        "retention has deleted the record at offset {1} of the compacted topic {0}, so its letter's copy may be outdated; \
-         cancel the redrive, and send the copy elsewhere with --to"
+        "the compacted topic {0} has no record at offset {1} any more, so its letter's copy may be outdated; cancel the \
+         redrive, and send the copy elsewhere with --to"
     )]
     Outdated(Arc<str>, Offset),
     #[error(
@@ -135,17 +135,19 @@ impl Redriver {
         let (letters, end) = self.read_letters(share, partition, offsets).await?;
         let originals = read_originals(share, &letters).await?;
         let needs_copy = |letter: &Letter| {
-            matches!(originals.get(&letter.offset), Some(Original::Deleted)) && letter.copy != Payload::default()
+            !matches!(originals.get(&letter.offset), Some(Original::Found(_))) && letter.copy != Payload::default()
         };
         let copies = letters.iter().take_while(|letter| needs_copy(letter)).count();
         let mut outcome = Ok(true);
         if copies > 0 {
-            self.require(job, Operation::Write, Resource::Topic(&share.source.topic))?;
             let (image, topic) = (self.peers.image(), &share.source.topic);
             let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
-            if config.compact {
+            let is_deleted = |letter: &&Letter| matches!(originals.get(&letter.offset), Some(Original::Deleted));
+            let copies = letters[..copies].iter().take_while(is_deleted).count();
+            if config.compact || copies == 0 {
                 return Err(StepError::Outdated(topic.clone(), letters[0].offset));
             }
+            self.require(job, Operation::Write, Resource::Topic(topic))?;
             let mut sizes = letters[..copies].iter().scan(0, |sum, letter| {
                 *sum += letter.copy.size() + share.group.len() + 100;
                 Some(*sum)
@@ -290,7 +292,7 @@ impl Redriver {
     }
 }
 
-/// Only brokers can use the producer ids of transfers, so a client cannot forge a letter that counts here.
+/// Only brokers can use the producer ids of letters, so a client cannot forge a letter that counts here.
 fn letters_in(
     batches: &ValidBatches,
     origin: &Origin<'_>,
@@ -298,7 +300,7 @@ fn letters_in(
 ) -> Result<(Vec<Letter>, Offset), RecordError> {
     let (mut letters, mut end) = (Vec::new(), offsets.start);
     for (found, bytes) in batches.each() {
-        if found.header.producer_id.is_of_transfer() {
+        if found.header.producer_id.is_of_letters() {
             for record in &Records::open(&bytes, BATCH_BYTES_MAX)? {
                 let record = record?;
                 let Some(offset) = origin.offset_in(&record).filter(|_| offsets.contains(&record.offset)) else {

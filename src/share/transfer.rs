@@ -20,7 +20,7 @@ use highwater_records::builder::BatchBuilder;
 use highwater_records::error::RecordError;
 use highwater_wire::error_code::{self, ErrorCode};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 /// These versions name the topic by id, so records never reach a recreated topic that was not checked.
 const PRODUCE_VERSIONS: RangeInclusive<i16> = 13..=13;
@@ -47,9 +47,14 @@ pub(crate) enum SendError {
 #[derive(Debug, Default)]
 pub(crate) struct Series {
     has_begun: bool,
+    has_letters: bool,
 }
 
 impl Series {
+    pub(crate) fn of_letters() -> Series {
+        Series { has_letters: true, ..Series::default() }
+    }
+
     /// Returns the step after `last`. Without one, it begins under a new producer id.
     pub(crate) fn next(
         &mut self,
@@ -59,9 +64,9 @@ impl Series {
     ) -> Transfer {
         // If stored steps were lost, the next number may be the target's newest, and it would drop these records.
         let jump = if std::mem::replace(&mut self.has_begun, true) { 1 } else { random::between(1..1 << 16) as i32 };
-        let (producer_id, sequence) = match last.filter(|last| ProducerId(last.producer_id).is_of_transfer()) {
+        let (producer_id, sequence) = match last.filter(|last| self.producer_ids().contains(&last.producer_id)) {
             Some(last) => (last.producer_id, sequence_after(last.sequence.max(0), jump)),
-            None => (new_producer_id(), 0),
+            None => (self.new_producer_id(), 0),
         };
         let offsets = to_steps(offsets.into_iter().map(|offset| offset.0));
         Transfer { producer_id, sequence, target: Some(key_of(target)), offsets }
@@ -74,7 +79,7 @@ impl Series {
             simulated::reached("step of a former leader");
         }
         let producer =
-            if !self.has_begun && bugs::is(Bug::RenumberSteps) { new_producer_id() } else { step.producer_id };
+            if !self.has_begun && bugs::is(Bug::RenumberSteps) { self.new_producer_id() } else { step.producer_id };
         let batch = batch.producer(ProducerId(producer), ProducerEpoch(0), step.sequence);
         match produce(peers, target, batch.build()?).await {
             Err(SendError::Refused(code)) if code == ErrorCode::OutOfOrderSequenceNumber.code() => {
@@ -82,6 +87,16 @@ impl Series {
             }
             sent => sent,
         }
+    }
+
+    fn producer_ids(&self) -> Range<i64> {
+        let letters = ProducerId::OF_LETTERS;
+        if self.has_letters { letters } else { ProducerId::OF_TRANSFERS.start..letters.start }
+    }
+
+    fn new_producer_id(&self) -> i64 {
+        let ids = self.producer_ids();
+        random::between(ids.start.unsigned_abs()..ids.end.unsigned_abs()).cast_signed()
     }
 }
 
@@ -111,9 +126,4 @@ pub(crate) async fn produce(peers: &Peers, target: TopicPartition, batch: Bytes)
         0 => Ok(()),
         code => Err(SendError::Refused(code)),
     }
-}
-
-fn new_producer_id() -> i64 {
-    let ids = ProducerId::OF_TRANSFERS;
-    random::between(ids.start.unsigned_abs()..ids.end.unsigned_abs()).cast_signed()
 }

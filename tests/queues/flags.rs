@@ -59,11 +59,15 @@ const STEPS: &[(&str, &str)] = &[
     ("!group redrive w --dead-letter-topic jobs --to jobs", "dead-letter topic itself"),
     ("!group redrive w --max 0", "invalid value"),
     ("!group redrive w --dry-run --execute", "cannot be used with"),
+    ("!group redrive w --revive --dead-letter-topic jobs", "no share group 'w'"),
+    ("!group redrive w --revive --to jobs", "cannot be used with"),
+    ("!group redrive w --status --execute", "cannot be used with"),
+    ("!group redrive w --status --cancel", "cannot be used with"),
     ("group delete g --yes", "deleted group g"),
     ("topic delete t --yes", "deleted topic t"),
 ];
-/// These need dead letters. `redrive.rs` shows their effects, and `losses.rs` those of `--yes`.
-const ELSEWHERE: &str = "group redrive --trust-topic --skip-refused";
+/// These need dead letters. `redrive.rs` and `revive.rs` show their effects, and `losses.rs` those of `--yes`.
+const ELSEWHERE: &str = "group redrive --trust-topic --skip-refused --include-revived";
 const GLOBAL: [&str; 6] = ["--admin", "--bootstrap", "--client-config", "--profile", "--output", "--help"];
 
 #[test]

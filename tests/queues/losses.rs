@@ -133,7 +133,10 @@ fn a_remote_leader_goes_on_with_letters_and_an_absent_one_leaves_numbers_unknown
     cluster.kill(leader);
 
     let unknown = json!({"waiting": null, "locked": null, "redelivered": null, "dead": null, "archiving": 2});
-    wait_described(&cluster, "workers", "only the letters are known", |group| group["queue"] == unknown);
+    wait_described(&cluster, "workers", "only the letters are known", |group| {
+        unknown.as_object().expect("counts").iter().all(|(key, value)| group["queue"].get(key) == Some(value))
+            && group["queue"]["deferred"].is_null()
+    });
     wait_for("the lag and the size are unknown", DEADLINE, || {
         let topics: Value = serde_json::from_str(&try_run(&cluster, "highwater topic list -o json").stdout()).ok()?;
         let lag = try_run(&cluster, "highwater group describe shop").stdout();

@@ -19,7 +19,7 @@ const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.
 const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
-const NEW_COMMANDS: [&str; 7] = [
+const NEW_COMMANDS: [&str; 9] = [
     "tier disable tiered",
     "topic config set tiered highwater.tier.download=true",
     "cluster restore --topic tiered --as copy --yes",
@@ -27,6 +27,8 @@ const NEW_COMMANDS: [&str; 7] = [
     "schema config set compatibility=FULL",
     "topic config set t highwater.key.schema.validation=id",
     "acl add alice may read subject common",
+    "topic create later --config highwater.schedule.target=jobs",
+    "group config set mailers highwater.share.backoff.ms=1000",
 ];
 
 #[test]

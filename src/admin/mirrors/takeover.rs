@@ -49,7 +49,8 @@ async fn try_to_promote(
         if is_repeat { Vec::new() } else { copy_metadata(links, link, &request.topics, deadline).await? };
     let topics = unpromoted(&links.image(), &link.name, &request.topics)?;
     // Refuse now, before an ACL stops the producers.
-    if let Some(obstacle) = topics.iter().find_map(|(name, (_, topic))| topic.obstacle(name)) {
+    let obstacle = topics.iter().find_map(|(name, (_, topic))| topic.obstacle(name));
+    if let Some(obstacle) = obstacle.or_else(|| split_schedule(&links.image(), &link.name, &topics)) {
         return Err(refusal(obstacle));
     }
     let names = Vec::from_iter(topics.keys().cloned());
@@ -135,6 +136,9 @@ pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Res
     if topics.is_empty() {
         return Ok(ChangeMirrorResponse::default());
     }
+    if let Some(obstacle) = split_schedule(&image, &link.name, &topics) {
+        return Err(refusal(obstacle));
+    }
     let ids = links::ids(&topics);
     let seals =
         links.copier.engine.failover(&request.name, &ids, FAILOVER_TIMEOUT).await.map_err(errors::of_cutover)?;
@@ -187,6 +191,17 @@ fn consequences(image: &Image, link: &Link, topics: &[String]) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// Of a schedule topic and its target, the one that stayed behind would make the other lose or repeat records.
+fn split_schedule(image: &Image, link: &str, chosen: &LinkTopics) -> Option<String> {
+    let all = unpromoted(image, link, &[]).ok()?;
+    let (topic, target) = image.schedules().find(|(topic, target)| {
+        all.contains_key(&topic.name)
+            && all.contains_key(*target)
+            && chosen.contains_key(&topic.name) != chosen.contains_key(*target)
+    })?;
+    Some(format!("the schedule topic {} delivers to topic {target}; name both, or neither", topic.name))
 }
 
 fn refusal(reason: String) -> Status {

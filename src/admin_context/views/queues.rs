@@ -4,6 +4,11 @@ use highwater_metadata::image::Image;
 use highwater_proto::admin::{BlockingRecord, LedQueue, QueueCounts, Schedule};
 use highwater_share::schedule::types::ScheduleStatistics;
 use highwater_share::types::{Blocker, ShareStatistics};
+use highwater_text::words::duration;
+use std::time::Duration;
+
+/// Most transactions end sooner.
+const HELD_WARNING: Duration = Duration::from_secs(3);
 
 pub fn queue(led: ShareStatistics) -> LedQueue {
     let ShareStatistics { waiting, locked, archiving, redelivered, dead, deferred, blocked, holdup, .. } = led;
@@ -42,6 +47,13 @@ pub fn queue(led: ShareStatistics) -> LedQueue {
 }
 
 pub fn schedule(led: ScheduleStatistics, image: &Image) -> Schedule {
+    let held = format!(
+        "An open transaction has held back the records of {}-{} from offset {} on for {}; they are not counted.",
+        led.topic,
+        led.partition.partition,
+        led.uncounted.start,
+        duration(led.held_for.as_millis() as u64)
+    );
     Schedule {
         target: image.schedule_target(&led.topic).unwrap_or_default().to_string(),
         topic: led.topic.to_string(),
@@ -53,7 +65,8 @@ pub fn schedule(led: ScheduleStatistics, image: &Image) -> Schedule {
         late_ms: led.late.as_millis() as u64,
         paused: led.is_paused,
         problem: led.problem,
-        warning: None,
+        warning: (led.held_for >= HELD_WARNING).then_some(held),
+        uncounted: led.scheduled.map_or(0, |_| led.uncounted.end.0.abs_diff(led.uncounted.start.0)),
     }
 }
 

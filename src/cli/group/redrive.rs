@@ -18,7 +18,7 @@ mod sender;
 pub(crate) mod topics;
 
 use self::bookmark::Bookmark;
-use self::jobs::Jobs;
+use self::jobs::{Jobs, Status};
 use self::originals::fetch_patiently;
 use self::report::Report;
 use self::revive::Revive;
@@ -95,6 +95,9 @@ pub(crate) struct Redrive {
     /// Skip letters that would stop the command, such as one whose record is too large; later runs do not retry them
     #[arg(long)]
     skip_refused: bool,
+    /// Also send the records of letters that a job with --revive has used
+    #[arg(long, conflicts_with_all = ["revive", "status", "cancel"])]
+    include_revived: bool,
     /// Count the records, and change nothing; this is the default
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -150,6 +153,7 @@ pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format
             return Err(error);
         }
     };
+    let jobs = if redrive.include_revived { Status::default() } else { jobs };
     let rules = Rules { to, read: read.clone(), trusted: trust_topic, skips_refused: skip_refused, jobs, letters_id };
     let report = Report { group, dead_letter_topic: topic, is_executed: execute, ..Report::default() };
     let mut scan = Scan {

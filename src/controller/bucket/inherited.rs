@@ -3,7 +3,7 @@
 
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{self, Definition};
-use highwater_config::topic;
+use highwater_config::{schedule, topic};
 use highwater_ids::BrokerId;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::config_layers::{ConfigLayer, ConfigLayers};
@@ -101,7 +101,8 @@ impl ClusterConfigs {
             None => self.inherited(definition).into_iter().map(|(value, _)| value).collect(),
         };
         let policies = values(topic::CLEANUP_POLICY.definition());
-        let deletes = policies.iter().any(|policy| definition::items(policy).any(|one| one == "delete"));
+        let deletes = policies.iter().any(|policy| definition::items(policy).any(|one| one == "delete"))
+            && own.get(schedule::TARGET.name()).is_none_or(String::is_empty);
         let [ms, bytes] = [topic::RETENTION_MS, topic::RETENTION_BYTES].map(|key| {
             let lowest = values(key.definition()).iter().map(|value| amount(value)).min().filter(|_| deletes);
             lowest.and_then(|lowest| i64::try_from(lowest).ok()).unwrap_or(-1)

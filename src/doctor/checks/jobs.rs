@@ -94,6 +94,13 @@ pub(crate) fn schedules(facts: &Facts) -> Vec<Finding> {
                     .mend("Spread the due times, or give the schedule topic and its target more partitions.")
                     .run(&describe),
             );
+        } else if let Some(held) = troubled.iter().find_map(|led| led.warning.clone()) {
+            found.push(
+                Finding::new(Note, format!("The schedule topic '{name}' waits for a transaction."))
+                    .because(held)
+                    .mend("The records go on when the transaction ends, or reaches its timeout.")
+                    .run("highwater txn list"),
+            );
         }
         found.extend(partition_mismatch(&facts.image, name, target).map(|problem| {
             Finding::new(Warning, format!("The schedule topic '{name}' does not fit its target."))

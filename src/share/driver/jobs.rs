@@ -21,7 +21,7 @@ const FAILURE_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 
 impl Driver {
     pub(super) async fn write_dead_letters(&self, share: &SharePartition) -> UntilClosed {
-        let (mut failures, mut series) = (0u32, Series::default());
+        let (mut failures, mut series) = (0u32, Series::of_letters());
         loop {
             if share.update(|state| state.machine.unfinished().archiving) == 0 {
                 share.has_dead_records.notified().await;
@@ -92,18 +92,24 @@ impl Driver {
             simulated::reached("keys read again");
             let source = share.source.clone();
             let read = self.blocking(move || {
-                let (mut keys, offsets) = (Vec::new(), unfinished.iter().flat_map(|run| run.start.0..run.end.0));
+                let (mut keys, mut gone) = (Vec::new(), Vec::new());
+                let offsets = unfinished.iter().flat_map(|run| run.start.0..run.end.0);
                 for_each_record(&source, offsets.map(Offset), |offset, record| {
-                    keys.extend(record.and_then(|record| record.key).map(|key| (offset, KeyHash::of(key))));
+                    match record {
+                        Some(record) => keys.extend(record.key.map(|key| (offset, KeyHash::of(key)))),
+                        None => gone.push(offset),
+                    }
                     true
                 })
-                .map(|()| keys)
+                .map(|()| (keys, gone))
             });
             match read.await {
-                Ok(keys) => share.update(|state| {
-                    state.machine.set_keys(token, &keys);
-                    state.wake_one();
-                }),
+                Ok((keys, gone)) => {
+                    while !share.update(|state| state.machine.set_keys(token, &keys, &gone)) {
+                        sleep(TICK).await;
+                    }
+                    share.update(|state| state.wake_one());
+                }
                 Err(error) => self.pause(share, &mut attempts, "read the keys of its records", error).await,
             }
         }

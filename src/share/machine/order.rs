@@ -54,10 +54,14 @@ impl Machine {
         if let Order::Unread(token) = self.order { Some(token) } else { None }
     }
 
-    /// Takes the ascending keys of all records that were unfinished when the `token` was given.
-    pub(crate) fn set_keys(&mut self, token: u64, keys: &[(Offset, KeyHash)]) {
+    /// Takes the ascending keys of all records that were unfinished when the `token` was given, and the offsets of those
+    /// that the log has lost. Returns false while one of these is locked, because it may have any key.
+    pub(crate) fn set_keys(&mut self, token: u64, keys: &[(Offset, KeyHash)], gone: &[Offset]) -> bool {
         if self.unread_keys() != Some(token) {
-            return;
+            return true;
+        }
+        if gone.iter().any(|offset| self.runs.at(*offset).and_then(Run::locked_until).is_some()) {
+            return false;
         }
         // After a redrive, the record that has a key's turn need not be its oldest.
         let (mut lines, mut available) = (KeyLines::default(), Vec::new());
@@ -70,6 +74,7 @@ impl Machine {
         }
         self.order = Order::Known(lines);
         available.into_iter().for_each(|(offset, key)| self.join_line(offset, key));
+        true
     }
 
     /// Locks the record at [`Machine::end`], or blocks it if another record has its key.

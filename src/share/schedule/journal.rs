@@ -1,11 +1,12 @@
 //! Writes and reads the control records in which a schedule keeps its steps and its index.
 //!
 //! ```text
-//! key    version i16 (0) · type i16 (0x4857) · the number of the entry's field, one byte
+//! key    version i16 (0) · type i16 (0x4857 step, 0x4858 checkpoint, 0x4859 block)
 //! value  a protobuf `ScheduleEntry`
 //! ```
 //!
-//! Each record is a batch of its own, without a producer. Consumers skip control batches, and clients cannot write them.
+//! librdkafka stalls at a key of any other length. Each record is a batch of its own, without a producer. Consumers
+//! skip control batches, and clients cannot write them.
 
 use super::types::ScheduleError;
 use crate::lookup::Piece;
@@ -21,10 +22,10 @@ use highwater_replica::partition::Partition;
 use prost::Message;
 use std::ops::Range;
 
-const KEY_START: [u8; 4] = [0, 0, 0x48, 0x57];
-const STEP: u8 = 1;
-const CHECKPOINT: u8 = 2;
-const BLOCK: u8 = 3;
+type Key = [u8; 4];
+const STEP: Key = [0, 0, 0x48, 0x57];
+const CHECKPOINT: Key = [0, 0, 0x48, 0x58];
+const BLOCK: Key = [0, 0, 0x48, 0x59];
 pub(super) const READ_BYTES: usize = 1 << 20;
 
 /// Appends the entries in this leader epoch, and waits until all in-sync replicas have them. Returns the first offset.
@@ -35,12 +36,12 @@ pub(super) async fn append(
 ) -> Result<Offset, ScheduleError> {
     let mut bytes = Vec::new();
     for kind in entries {
-        let number = match kind {
+        let key = match kind {
             Kind::Step(_) => STEP,
             Kind::Checkpoint(_) => CHECKPOINT,
             Kind::Block(_) => BLOCK,
         };
-        let (key, value) = ([&KEY_START[..], &[number]].concat(), ScheduleEntry { kind: Some(kind) }.encode_to_vec());
+        let value = ScheduleEntry { kind: Some(kind) }.encode_to_vec();
         let mut batch = BatchBuilder::new().control();
         batch.append(clock::wall_ms(), Some(&key), Some(&value), &[]);
         bytes.extend_from_slice(&batch.build()?);
@@ -100,16 +101,18 @@ pub(super) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleB
 }
 
 /// Returns `None` unless the batch holds an entry of one of the `wanted` kinds.
-fn entry_in(piece: &Piece, found: &BatchAt, wanted: &[u8]) -> Result<Option<Kind>, ScheduleError> {
+fn entry_in(piece: &Piece, found: &BatchAt, wanted: &[Key]) -> Result<Option<Kind>, ScheduleError> {
     if !found.header.is_control() || found.header.has_producer() {
         return Ok(None);
     }
     let records = Records::open(found.of(&piece.bytes), 0)?;
     let Some(record) = records.iter().next().transpose()? else { return Ok(None) };
-    match record.key.and_then(|key| key.strip_prefix(&KEY_START)) {
-        Some([number]) if wanted.contains(number) => ScheduleEntry::decode(record.value.unwrap_or_default())
-            .map(|entry| entry.kind)
-            .map_err(|_| ScheduleError::Index(found.header.base_offset)),
+    match record.key {
+        Some(key) if wanted.iter().any(|wanted| wanted == key) => {
+            ScheduleEntry::decode(record.value.unwrap_or_default())
+                .map(|entry| entry.kind)
+                .map_err(|_| ScheduleError::Index(found.header.base_offset))
+        }
         _ => Ok(None),
     }
 }

@@ -33,6 +33,7 @@ pub struct Schedules {
 }
 
 struct Running {
+    source: Arc<Partition>,
     epoch: LeaderEpoch,
     task: JoinHandle<()>,
     statistics: Arc<Mutex<ScheduleStatistics>>,
@@ -69,7 +70,12 @@ impl Schedules {
 
     pub fn statistics(&self) -> Vec<ScheduleStatistics> {
         let running = self.running.lock();
-        running.values().filter(|it| !it.task.is_finished()).map(|it| it.statistics.lock().clone()).collect()
+        let statistics = running.values().filter(|it| !it.task.is_finished()).map(|it| {
+            let mut statistics = it.statistics.lock().clone();
+            statistics.uncounted.end = it.source.status().log_end.max(statistics.uncounted.start);
+            statistics
+        });
+        statistics.collect()
     }
 
     /// Counts the records that this broker has delivered since it started.
@@ -124,14 +130,17 @@ impl Schedules {
             partition: source.id,
             topic: source.topic.clone(),
             scheduled: None,
+            uncounted: Offset(0)..Offset(0),
+            held_for: Duration::ZERO,
             next_due_ms: None,
             oldest_ms: None,
             late: Duration::ZERO,
             is_paused: false,
             problem: None,
         }));
+        let (shared, failing_since, held_since) = (self.shared.clone(), None, None);
         let task =
-            Task { shared: self.shared.clone(), source, epoch, statistics: statistics.clone(), failing_since: None };
-        Running { epoch, task: tokio::spawn(task.run()), statistics }
+            Task { shared, source: source.clone(), epoch, statistics: statistics.clone(), failing_since, held_since };
+        Running { source, epoch, task: tokio::spawn(task.run()), statistics }
     }
 }

@@ -64,6 +64,8 @@ pub(super) struct Task {
     pub statistics: Arc<Mutex<ScheduleStatistics>>,
     /// Since when records cannot be delivered.
     pub failing_since: Option<Instant>,
+    /// The first offset of the oldest open transaction, and since when it is that.
+    pub held_since: Option<(Offset, Instant)>,
 }
 
 impl Task {
@@ -155,7 +157,7 @@ impl Task {
             let is_failing = problem.is_some();
             self.note_problem(problem);
             if scheduler.scanned_end < status.last_stable
-                && !scheduler.step_under_way().is_some_and(|_| delivery.is_some())
+                && (scheduler.step_under_way().is_none() || delivery.is_none())
             {
                 continue;
             } else if is_failing {
@@ -249,7 +251,7 @@ impl Task {
 
     /// Updates the statistics. If it `trims`, it also deletes the delivered records at the start of the log.
     async fn tend(
-        &self,
+        &mut self,
         mut scheduler: Scheduler,
         trims: bool,
         now_ms: Option<i64>,
@@ -273,7 +275,13 @@ impl Task {
         // A record may have been due before it was written.
         let overdue_ms = next_due_ms.zip(now_ms).map_or(0, |(due, now)| now.saturating_sub(due).max(0).unsigned_abs());
         let late = if under_way > 0 { behind_for } else { behind_for.min(Duration::from_millis(overdue_ms)) };
+        let (status, now) = (self.status()?, clock::now());
+        let held_since = self.held_since.filter(|(offset, _)| *offset == status.last_stable);
+        self.held_since =
+            held_since.or((status.last_stable < status.high_watermark).then_some((status.last_stable, now)));
         let mut statistics = self.statistics.lock();
+        statistics.uncounted = scheduler.scanned_end..status.log_end;
+        statistics.held_for = self.held_since.map_or(Duration::ZERO, |(_, since)| now - since);
         statistics.scheduled = scheduler.has_scanned_old_records().then(|| (scheduler.index.len() + under_way) as u64);
         (statistics.next_due_ms, statistics.oldest_ms) = (next_due_ms, oldest_ms);
         (statistics.late, statistics.is_paused) = (late, is_paused);

@@ -35,6 +35,10 @@ pub struct ScheduleStatistics {
     pub topic: Arc<str>,
     /// The records that the target does not have yet; `None` while the leader loads them.
     pub scheduled: Option<u64>,
+    /// The offsets that `scheduled` does not cover: the newest, and those behind an open transaction.
+    pub uncounted: std::ops::Range<Offset>,
+    /// How long an open transaction has held back the first of them.
+    pub held_for: Duration,
     pub next_due_ms: Option<i64>,
     /// The timestamp of the pending record with the lowest offset.
     pub oldest_ms: Option<i64>,

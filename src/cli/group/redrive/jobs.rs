@@ -55,7 +55,7 @@ impl Status {
 
     /// `place` is the partition that holds the letter's `record`.
     pub(crate) fn use_of(&self, letter: &Letter<'_>, record: &ReceivedRecord, place: TopicPartition) -> Use {
-        let topic = letter.source.topic_id.as_ref().and_then(|id| id.parse().ok()).filter(|_| record.is_from_broker);
+        let topic = letter.source.topic_id.as_ref().and_then(|id| id.parse().ok()).filter(|_| record.is_true_letter);
         let source =
             topic.zip(letter.source.partition.try_into().ok()).map(|(id, n)| TopicPartition::new(TopicId(id), n));
         match source.and_then(|source| self.progress.get_key_value(&source)) {

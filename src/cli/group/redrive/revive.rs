@@ -213,10 +213,10 @@ pub(crate) fn lines(job: &Redrive, label: &str) -> Vec<String> {
     let (revived, letters) = (thousands(job.revived), records(job.letters));
     let started = ago(clock::wall_ms().saturating_sub(job.started_at_ms));
     let others = [
-        (job.copied, "had been deleted, so their copies were appended to the topic, where every consumer gets them"),
-        (job.unfinished, "were waiting anyway, because the group was reset"),
-        (job.missing, "are gone, and their letters have no copies that could take their place"),
-        (job.deleted, "lost their letters before the job read them"),
+        (job.copied, "had been deleted; the topic got the letters' copies, so every consumer gets those"),
+        (job.unfinished, "had been made available anyway, by a reset of the group"),
+        (job.missing, "had been deleted, without a copy in the letter"),
+        (job.deleted, "could not be revived, because letters were deleted before the job read them"),
     ];
     let others =
         others.into_iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("{} {fate}", thousands(count)));

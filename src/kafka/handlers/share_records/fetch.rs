@@ -83,9 +83,11 @@ async fn fetch(
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let records_max = if bytes_max == 0 { 0 } else { request.max_records.into() };
         let bytes_max = bytes_max.min(allowance(&services.state.reply_bytes)).min(quota_bytes);
-        let is_exact = request.share_acquire_mode == RECORD_LIMIT;
+        let has_limit = request.share_acquire_mode == RECORD_LIMIT;
+        // librdkafka lacks that mode, and one worker would get a whole batch of slow jobs.
+        let is_exact = has_limit || (records_max == 1 && rules.defers());
         let fetch = Fetch::new(key.member.clone(), records_max, is_exact, bytes_max);
-        let takes_turns = is_exact && has_other_leaders(&services.quorum.image(), &key, services.config.node_id);
+        let takes_turns = has_limit && has_other_leaders(&services.quorum.image(), &key, services.config.node_id);
         let max_wait = if takes_turns { max_wait.min(WAIT_MAX_IN_TURN) } else { max_wait };
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let gathering = Gathering { context, key: &key, rules, fetch, min_bytes, max_wait };

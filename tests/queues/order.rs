@@ -1,0 +1,157 @@
+//! Back-off and order by key, with raw requests, and how operators see the records that wait.
+
+use super::*;
+use crate::security::fixture::Connection;
+use crate::share::member::*;
+use crate::share::queue::{Queue, start_cluster};
+use highwater::records::batch::batches;
+use std::time::Instant;
+
+fn leader(cluster: &Cluster) -> u16 {
+    leaders::partitions(cluster, "jobs").expect("the topic")[0].0 as u16
+}
+
+/// Kills the leader, and returns a new member at the next one.
+fn fail_over(cluster: &Cluster, queue: &mut Queue, id: &str) -> Member {
+    let killed = leader(cluster);
+    cluster.kill(killed);
+    cluster.start_node(killed);
+    leaders::wait_in_sync(cluster, "jobs");
+    queue.broker = format!("127.0.0.1:{}", cluster.kafka_port(leader(cluster)));
+    Member::join(queue, id)
+}
+
+#[test]
+fn deferred_records_wait_across_a_failover_and_hold_up_no_others() {
+    let cluster = start_cluster("backoff", 3, &["auto.leader.rebalance.enable=false"]);
+    let mut queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.backoff.ms=600000");
+    queue.send(0..6_000);
+    let mut member = Member::join(&queue, "first");
+    // Three times the limit of locks are deferred, in a state that is stored in patches.
+    for _ in 0..6 {
+        let first = member.take(1_000)[0].0;
+        member.settle(first..first + 1_000, RELEASE);
+    }
+    queue.send(6_000..6_002);
+    assert_eq!(member.take_in_mode(BATCH_OPTIMIZED, 1), [(6_000, 1)], "librdkafka asks like this");
+    assert_eq!(member.take(10), [(6_001, 1)]);
+    queue.configure("highwater.share.backoff.ms=1000");
+    let group = &queue.group.clone();
+    wait_for("the leader has the config", DEADLINE, || {
+        (1..=3)
+            .all(|node| cluster.cli(node, &["group", "config", "list", group]).stdout().contains(" 1000"))
+            .then_some(())
+    });
+    let mut waits = Vec::new();
+    for count in 2..4 {
+        let released_at = Instant::now();
+        member.settle(6_000..6_001, RELEASE);
+        assert_eq!(member.take(10), [(6_000, count)]);
+        waits.push(released_at.elapsed());
+    }
+    assert!(waits[0] >= Duration::from_millis(500) && waits[1] >= Duration::from_secs(1), "{waits:?}");
+    member.settle(6_000..6_002, ACCEPT);
+
+    let coordinator = leaders::coordinator(&cluster, group);
+    cluster.kill(coordinator);
+    cluster.start_node(coordinator);
+    leaders::wait_in_sync(&cluster, "__consumer_offsets");
+    leaders::wait_in_sync(&cluster, "jobs");
+    let mut member = fail_over(&cluster, &mut queue, "second");
+    queue.send(6_002..6_003);
+    assert_eq!(member.take(1_000), [(6_002, 1)]);
+    let described =
+        wait_described(&cluster, group, "the age is known", |it| it["queue"]["oldest_deferred_ms"].is_i64());
+    assert_eq!((&described["queue"]["deferred"], &described["queue"]["waiting"]), (&json!(6_000), &json!(0)));
+    wait_for_metric(&cluster, "highwater_share_deferred_records", 6_000.0);
+
+    queue.configure("highwater.share.deferred.max=6000");
+    queue.send(6_003..6_004);
+    wait_for_finding(&cluster, "takes no new records of jobs-0");
+    member.assert_gets_nothing();
+    wait_for_console(&cluster, "group?group=jobs:workers", "take no new records");
+}
+
+#[test]
+fn a_key_has_one_lock_through_retries_cut_connections_and_failovers() {
+    let cluster = start_cluster("order", 3, &["auto.leader.rebalance.enable=false"]);
+    let mut queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    let padding = "x".repeat(5_000);
+    run(&cluster, &format!("for key in a a a a b b; do echo $key:{padding}; done | highwater produce jobs -k :"));
+    let mut first = Member::join(&queue, "first");
+    assert_eq!(first.take_all(2), [(0, 1), (4, 1)]);
+    first.assert_gets_nothing();
+    let group = &queue.group.clone();
+    let described = wait_described(&cluster, group, "a key blocks", |it| it["queue"]["blocker"]["key"] == "a");
+    assert_eq!((&described["queue"]["blocked"], &described["queue"]["blocker"]["blocked"]), (&json!(4), &json!(3)));
+    assert!(run(&cluster, &format!("highwater group describe {group}")).contains("the key 'a' blocks 3"));
+    wait_for_console(&cluster, "group?group=jobs:workers", "blocks the most records: 3");
+    first.settle(0..1, RELEASE);
+    assert_eq!(first.take(10), [(0, 2)]);
+    first.settle(0..1, ACCEPT);
+    let response = wait_for("the next record of the key", DEADLINE, || {
+        Some(first.fetch(&first.fetch_request(10, &[]), BATCH_OPTIMIZED, false)).filter(|it| !acquired(it).is_empty())
+    });
+    let sent = response.responses[0].partitions[0].records.clone().expect("records");
+    let counts: Vec<i32> = batches(&sent).map(|batch| batch.unwrap().header.record_count).collect();
+    assert!(acquired(&response) == [(1, 1)] && counts[0] <= 2, "the batch is cut: {counts:?}");
+
+    // The lock of key b has ten minutes left, and that of key a three seconds.
+    queue.configure("share.record.lock.duration.ms=3000");
+    let renewed_at = wait_for("the leader has the config", DEADLINE, || {
+        let response = first.fetch(&first.fetch_request(0, &[]), RECORD_LIMIT, false);
+        (response.acquisition_lock_timeout_ms == 3_000).then(Instant::now)
+    });
+    assert_eq!(first.acknowledge_version_2(&[(1, 1, &[RENEW])], true), Ok(()));
+    queue.configure("share.record.lock.duration.ms=600000");
+    first.leave();
+    let mut second = fail_over(&cluster, &mut queue, "second");
+    assert_eq!(second.take(10), [(1, 2)]);
+    assert!(renewed_at.elapsed() >= Duration::from_secs(3));
+    second.assert_gets_nothing();
+
+    queue.configure("highwater.share.order=none");
+    assert_eq!(second.take_all(3), [(2, 1), (3, 1), (5, 1)]);
+}
+
+#[test]
+fn a_new_leader_waits_for_a_locked_record_whose_key_it_cannot_read() {
+    let cluster = start_cluster("order-gone", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    queue.configure("share.record.lock.duration.ms=6000");
+    run(&cluster, "printf 'a:1\\na:2\\n' | highwater produce jobs -k :");
+    let (mut first, began) = (Member::join(&queue, "first"), Instant::now());
+    assert_eq!(first.take(10), [(0, 1)]);
+    run(&cluster, "highwater topic purge jobs --partition 0 --before-offset 1 --yes");
+    cluster.kill_and_start_all();
+    assert_eq!(Member::join(&queue, "second").take(10), [(1, 1)]);
+    assert!(began.elapsed() >= Duration::from_secs(6));
+}
+
+#[test]
+fn one_fetch_brings_the_records_of_all_partitions_and_a_long_job_keeps_its_connection() {
+    let cluster = Cluster::start("wide-fetch", 1, &["offsets.topic.num.partitions=1", "connections.max.idle.ms=2000"]);
+    cluster.create_topic("jobs", 40, 1, &[]);
+    let queue = Queue::open(&cluster.bootstrap(), "jobs");
+    queue.configure("share.record.lock.duration.ms=21600000");
+    let _other = Member::join_for(&queue, "other", 0);
+    // A stalling machine may cut a fetch short, but not all of them.
+    let mut rounds = 0;
+    let mut member = wait_for("one fetch has 40 records", DEADLINE, || {
+        (0..40).for_each(|partition| queue.send_to(partition, 1, 0..1));
+        rounds += 1;
+        let mut member = Member::join_for(&queue, "worker", 0);
+        let mut request = member.fetch_request(1_000, &[]).with_max_wait_ms(5_000);
+        let first = request.topics[0].partitions[0].clone();
+        request.topics[0].partitions = (0..40).map(|index| first.clone().with_partition_index(index)).collect();
+        let response = member.fetch(&request, BATCH_OPTIMIZED, false);
+        assert!(rounds < 20 && response.acquisition_lock_timeout_ms == 21_600_000);
+        let with_records = response.responses[0].partitions.iter().filter(|it| !it.acquired_records.is_empty());
+        (with_records.count() == 40).then_some(member)
+    });
+    assert!(Connection::open(&cluster.bootstrap()).is_closed(), "a later idle connection ends");
+    member.settle(rounds - 1..rounds, ACCEPT);
+}
