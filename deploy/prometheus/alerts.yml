@@ -269,6 +269,22 @@ groups:
         annotations:
           summary: "Dead letters that cannot be written: {{ $value }}."
           runbook: docs/alerts.md#highwaterdeadlettersblocked
+      - alert: HighwaterQueueStalled
+        expr: sum by (namespace, job) (highwater_share_stalled_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partitions of share groups that take no new records: {{ $value }}."
+          runbook: docs/alerts.md#highwaterqueuestalled
+      - alert: HighwaterScheduleLate
+        expr: max by (namespace, job) (highwater_schedule_late_seconds) > 30
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Scheduled records are {{ $value }} seconds late."
+          runbook: docs/alerts.md#highwaterschedulelate
       - alert: HighwaterTransactionHanging
         expr: sum by (namespace, job) (highwater_transactions_hanging) > 0
         for: 5m

@@ -304,6 +304,32 @@ tests:
             exp_annotations:
               summary: "Dead letters that cannot be written: 7."
               runbook: docs/alerts.md#highwaterdeadlettersblocked
+  - name: HighwaterQueueStalled
+    interval: 1m
+    input_series:
+      - {series: 'highwater_share_stalled_partitions{job="hw",instance="a"}', values: 0+0x5 2+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterQueueStalled, eval_time: 6m}
+      - alertname: HighwaterQueueStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", severity: "warning"}
+            exp_annotations:
+              summary: "Partitions of share groups that take no new records: 2."
+              runbook: docs/alerts.md#highwaterqueuestalled
+  - name: HighwaterScheduleLate
+    interval: 1m
+    input_series:
+      - {series: 'highwater_schedule_late_seconds{job="hw",instance="a"}', values: 0+0x5 90+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterScheduleLate, eval_time: 6m}
+      - alertname: HighwaterScheduleLate
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", severity: "critical"}
+            exp_annotations:
+              summary: "Scheduled records are 90 seconds late."
+              runbook: docs/alerts.md#highwaterschedulelate
   - name: HighwaterTransactionHanging
     interval: 1m
     input_series:

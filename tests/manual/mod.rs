@@ -159,10 +159,11 @@ fn the_commands_of_the_balance_page_work_as_they_stand() {
 }
 
 #[test]
-fn the_commands_of_the_queues_page_work_as_they_stand() {
+fn the_commands_of_the_pages_on_queues_and_delays_work_as_they_stand() {
     let reader = Reader::new(1, serde_json::json!({ "offsets.topic.num.partitions": "1" }));
     reader.run("highwater dev --detach");
-    for block in blocks(include_str!("../../docs/queues.md")).iter().filter(|block| block.mark.starts_with("runs: ")) {
+    let pages = [include_str!("../../docs/queues.md"), include_str!("../../docs/delays.md")];
+    for block in pages.into_iter().flat_map(blocks).filter(|block| block.mark.starts_with("runs: ")) {
         let output = reader.run(&block.commands);
         for said in block.commands.lines().filter_map(|line| Some(line.split_once(" # ")?.1)) {
             assert!(output.contains(said), "'{}' does not say '{said}':\n{output}", block.mark);

@@ -1,4 +1,4 @@
-"""Starts all jobs of a poll at once, because the client can neither limit their number nor renew their locks."""
+"""Starts all jobs of a poll at once, because the client may get a whole batch, and cannot renew locks."""
 import os
 import signal
 import sys
