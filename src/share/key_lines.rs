@@ -9,6 +9,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
+#[derive(Debug, Default)]
+pub(crate) enum Order {
+    #[default]
+    None,
+    /// Nothing is delivered until the keys of the unfinished records are read. It began at this version.
+    Unread(u64),
+    Known(KeyLines),
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Line {
     heads: u32,

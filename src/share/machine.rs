@@ -13,12 +13,12 @@
 //! `order` has the part for ordered groups, and `dead` that for dead records.
 
 pub(crate) mod dead;
-pub(crate) mod order;
+mod order;
 
-use self::order::Order;
 use super::acknowledgements::{Acknowledgement, Kind};
 use super::claim::Claim;
 use super::error::ShareError;
+use super::key_lines::Order;
 use super::runs::{Run, Runs, State, Unfinished};
 use super::types::{Acquired, DeathCause, KeyHash, Rules, ShareTotals};
 use highwater_ids::Offset;

@@ -19,11 +19,11 @@ pub(crate) mod topics;
 
 use self::bookmark::Bookmark;
 use self::jobs::{Jobs, Status};
-use self::originals::fetch_patiently;
+use self::originals::{LETTERS_FETCH_BYTES, fetch_patiently};
 use self::report::Report;
 use self::revive::Revive;
 use self::sender::{Rules, Sender};
-use self::topics::{Topics, config_of};
+use self::topics::{TOPIC_DEADLINE, Topics, config_of};
 use crate::cluster_access::ClusterAccess;
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
@@ -40,7 +40,6 @@ use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
 pub(crate) const EXAMPLES: &str = "\
 With --revive, a job of the cluster makes the dead records available again, for this group alone. It uses each letter
@@ -60,8 +59,6 @@ Examples:
   highwater group redrive workers --to jobs.retry --execute";
 
 const GROUP_RESOURCE: i8 = 32;
-const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
-const FETCH_BYTES_MAX: i32 = 4 << 20;
 /// Letters between two commits. A killed command sends at most this many again.
 const STEP_LETTERS_MAX: usize = 500;
 
@@ -241,7 +238,7 @@ impl Scan {
     ) -> anyhow::Result<()> {
         let mut leader = Leader::new(self.metadata.clone(), partition);
         while position < end && self.step_letters() > 0 {
-            let mut fetched = fetch_patiently(&mut leader, position, FETCH_BYTES_MAX).await?;
+            let mut fetched = fetch_patiently(&mut leader, position, LETTERS_FETCH_BYTES).await?;
             ensure!(fetched.next > position, "the dead-letter topic ends at offset {position} now; it was changed");
             fetched.records.retain(|record| record.offset < end);
             let mut rest = &fetched.records[..];

@@ -44,7 +44,7 @@ impl PartitionState {
     }
 
     /// Whether the partition's leader has work for a redrive.
-    pub fn has_open_redrive(&self) -> bool {
+    pub(crate) fn has_open_redrive(&self) -> bool {
         let progress = self.extras.redrive.as_ref();
         self.job.as_ref().is_some_and(|job| redrive::is_open(job, progress))
     }

@@ -5,21 +5,12 @@
 
 use super::Machine;
 use crate::claim::Claim;
-use crate::key_lines::KeyLines;
+use crate::key_lines::{KeyLines, Order};
 use crate::runs::{Run, State};
 use crate::types::{Acquired, Blocker, KeyHash, Rules};
 use highwater_ids::Offset;
 use std::ops::Range;
 use std::time::Instant;
-
-#[derive(Debug, Default)]
-pub(super) enum Order {
-    #[default]
-    None,
-    /// Nothing is delivered until the keys of the unfinished records are read. It began at this version.
-    Unread(u64),
-    Known(KeyLines),
-}
 
 impl Machine {
     pub(crate) fn is_ordered(&self) -> bool {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 /// Dead records are mostly far apart, so large fetches would be wasted.
 const FETCH_BYTES_MAX: i32 = 256 << 10;
+pub(super) const LETTERS_FETCH_BYTES: i32 = 4 << 20;
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Looks up offsets of one partition. Ascending neighbours share a fetch.

@@ -4,8 +4,8 @@
 use super::bookmark::Bookmark;
 use super::jobs::{Jobs, Status, Use};
 use super::letter::Letter;
-use super::originals::fetch_patiently;
-use super::{FETCH_BYTES_MAX, TOPIC_DEADLINE};
+use super::originals::{LETTERS_FETCH_BYTES, fetch_patiently};
+use super::topics::TOPIC_DEADLINE;
 use crate::interrupt::Interrupt;
 use crate::json;
 use crate::output::{self, Format};
@@ -114,7 +114,7 @@ impl Revive {
                     end.abs_diff(first),
                     &format!("in partition {partition}"),
                 );
-                let fetched = fetch_patiently(&mut leader, next, FETCH_BYTES_MAX).await?;
+                let fetched = fetch_patiently(&mut leader, next, LETTERS_FETCH_BYTES).await?;
                 ensure!(fetched.next > next, "the dead-letter topic ends at offset {next} now; it was changed");
                 next = fetched.next.min(end);
                 for record in fetched.records.iter().filter(|record| record.offset < end) {

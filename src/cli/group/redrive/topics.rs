@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) const TOPIC_DEADLINE: Duration = Duration::from_secs(10);
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const METADATA_VERSION: i16 = 12;
 const SHARE_OFFSETS_VERSION: i16 = 0;
