@@ -7,7 +7,7 @@ use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionE
 use crate::error::OffsetRecordError;
 use crate::names::Names;
 use crate::share::records::{self as share_records, StateKey};
-use highwater_ids::{Offset, ProducerId};
+use highwater_ids::{Offset, ProducerId, TopicPartition};
 use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,7 +55,12 @@ pub(crate) struct LoadedOffsets {
     /// The log is read up to this offset.
     pub end: Offset,
     pub caps: PositionCaps,
+    /// The newest patch in each slot of a share state. The log may have thousands more, which compaction would remove.
+    pub patches: BTreeMap<(String, TopicPartition), BTreeMap<u32, StoredPatch>>,
 }
+
+/// The offset and the value of its record.
+type StoredPatch = (Offset, Vec<u8>);
 
 impl LoadedOffsets {
     /// Applies the batches that were read at `from`. Returns the offset after the last one.
@@ -65,7 +70,6 @@ impl LoadedOffsets {
         chunk: &[u8],
         names: &Names,
     ) -> Result<Option<Offset>, OffsetRecordError> {
-        let skipped = |at: Offset, error| logging::warn!(%at, %error, "skipping an unreadable offset record");
         // Most records are for the same topic as the record before.
         let mut topic: Arc<str> = Arc::default();
         records::visit_chunk(chunk, skipped, |entry| {
@@ -115,14 +119,16 @@ impl LoadedOffsets {
     /// Applies a record if it is a share state.
     fn apply_share_state(&mut self, at: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), OffsetRecordError> {
         let Some(StateKey { group, partition, slot }) = share_records::decode_key(key)? else { return Ok(()) };
-        let before = self.groups.get(group).and_then(|offsets| offsets.shares.all().get(&partition));
-        let state = match (slot, value, before) {
-            (None, None, _) => None,
-            (None, Some(value), _) => Some(share_records::decode_value(value, None)?),
-            (Some(_), Some(value), Some(before)) => Some(share_records::decode_value(value, Some(before))?),
-            // A later record holds the whole state, or has deleted it.
-            (Some(_), _, _) => return Ok(()),
-        };
+        let id = (group.to_string(), partition);
+        if let Some(slot) = slot {
+            // A slot is deleted only after a record with the whole state.
+            if let Some(value) = value {
+                self.patches.entry(id).or_default().insert(slot, (at, value.to_vec()));
+            }
+            return Ok(());
+        }
+        let state = value.map(|value| share_records::decode_value(value, None)).transpose()?;
+        self.patches.remove(&id);
         let state = state.map(|state| self.caps.share_state(at, partition, state));
         let offsets = match self.groups.get_mut(group) {
             Some(offsets) => offsets,
@@ -135,6 +141,20 @@ impl LoadedOffsets {
         Ok(())
     }
 
+    /// Ends the load.
+    pub(crate) fn apply_patches(&mut self) {
+        for ((group, partition), slots) in std::mem::take(&mut self.patches) {
+            let Some(Offsets { shares, .. }) = self.groups.get_mut(&group) else { continue };
+            for (at, value) in BTreeMap::from_iter(slots.into_values()) {
+                let Some(before) = shares.all().get(&partition) else { break };
+                match share_records::decode_value(&value, Some(before)) {
+                    Ok(state) => shares.apply(partition, Some(self.caps.share_state(at, partition, state))),
+                    Err(error) => skipped(at, error),
+                }
+            }
+        }
+    }
+
     pub(crate) fn end_transaction(&mut self, end: &TransactionEnd) {
         for (producer, group) in self.transactions.take(end) {
             let Some(offsets) = self.groups.get_mut(&*group) else { continue };
@@ -144,4 +164,8 @@ impl LoadedOffsets {
             }
         }
     }
+}
+
+fn skipped(at: Offset, error: OffsetRecordError) {
+    logging::warn!(%at, %error, "skipping an unreadable offset record");
 }

@@ -7,6 +7,7 @@ use super::records::{self, TransactionEnd};
 use crate::error::GroupError;
 use crate::names::Names;
 use highwater_ids::{LeaderEpoch, Offset};
+use highwater_platform::threads;
 use highwater_replica::partition::Partition;
 use highwater_replica::replay::{Replayed, follow, replay};
 use std::sync::Arc;
@@ -20,6 +21,13 @@ pub(crate) async fn load(
 ) -> Result<LoadedOffsets, GroupError> {
     let loaded = LoadedOffsets { caps, ..LoadedOffsets::default() };
     let mut loaded = replay(&partition, epoch, Load { names, loaded }).await?.loaded;
+    if !loaded.patches.is_empty() {
+        let patched = threads::spawn_blocking(move || {
+            loaded.apply_patches();
+            loaded
+        });
+        loaded = patched.await.map_err(|_| GroupError::NotCoordinator)?;
+    }
     loaded.groups.values_mut().for_each(Offsets::shrink);
     Ok(loaded)
 }
