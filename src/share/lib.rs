@@ -17,7 +17,7 @@
 //! | `partition` | a machine behind a lock, with its waiting fetches and its lease |
 //! | `fetch`, `delivery` | the part of one fetch that concerns one share partition; its batches in the response |
 //! | `read_ahead`, `window` | batches in memory, and the offsets in them that have a record to deliver |
-//! | `driver` | the task of a share partition: loads and stores the state, ends locks and back-offs, runs the next two |
+//! | `driver` | a share partition's task: loads and stores the state, ends locks and back-offs, runs the next two |
 //! | `dead_letters/` | appends dead records to the dead-letter topic of their group |
 //! | `redrive` | makes dead records available again |
 //! | `schedule/` | delivers the records of schedule topics when they are due |

@@ -60,8 +60,8 @@ pub(crate) enum StepError {
     #[error("cannot append the copies of deleted records: {0}")]
     Copies(#[from] SendError),
     #[error(
-        "the compacted topic {0} has no record at offset {1} any more, so its letter's copy may be outdated; cancel the \
-         redrive, and send the copy elsewhere with --to"
+        "the compacted topic {0} has no record at offset {1} any more, so its letter's copy may be outdated; cancel \
+         the redrive, and send the copy elsewhere with --to"
     )]
     Outdated(Arc<str>, Offset),
     #[error(
@@ -220,7 +220,8 @@ impl Redriver {
         is_allowed.then_some(()).ok_or(StepError::Denied { principal: job.principal.clone(), operation, resource })
     }
 
-    /// Appends the copies of a stored step. It also ends a step of a job that was cancelled, because its letters are used.
+    /// Appends the copies of a stored step. It also ends a step of a job that was cancelled, because its letters are
+    /// used.
     async fn send_copies(
         &self,
         share: &SharePartition,

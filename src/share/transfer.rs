@@ -4,9 +4,9 @@
 //! Series::next: a step ─→ the caller stores it, fenced ─→ Series::send: one batch ─→ the caller stores its end
 //! ```
 //!
-//! A step names its records, its target, a producer id and a sequence. A new leader sends the stored step again, and the
-//! target drops a batch that has the sequence of its newest one. A former leader can send only a step that was stored,
-//! and the target refuses it once it has a later one (`log/partition/producers.rs`).
+//! A step names its records, its target, a producer id and a sequence. A new leader sends the stored step again, and
+//! the target drops a batch that has the sequence of its newest one. A former leader can send only a step that was
+//! stored, and the target refuses it once it has a later one (`log/partition/producers.rs`).
 
 use bytes::Bytes;
 use highwater_client::inter_broker::{PeerError, Peers};

@@ -80,7 +80,10 @@ fn bad_headers_and_targets_are_refused_and_a_lost_target_loses_no_record() {
     ] {
         assert_refused(&cluster, &format!("topic {command}"), words);
     }
-    let with_header = |name: &str, value: &str| json!({ "key": "k", "value": "v", "headers": [{ "key": format!("highwater.deliver.{name}"), "value": value }] });
+    let with_header = |name: &str, value: &str| {
+        let header = json!({ "key": format!("highwater.deliver.{name}"), "value": value });
+        json!({ "key": "k", "value": "v", "headers": [header] })
+    };
     for (line, words) in [
         (with_header("after", "10m"), "milliseconds as decimal digits"),
         (with_header("at", "1800000000"), "looks like seconds"),

@@ -136,7 +136,8 @@ fn a_job_and_a_target_need_the_callers_permissions() {
          highwater group config set workers share.auto.offset.reset=earliest {LETTERS} highwater.share.deferred.max=1
          seq 2 | highwater produce jobs; highwater consume jobs --share workers --max 2 --ack reject
          highwater consume dlq.jobs --from-beginning --max 2
-         highwater acl add alice may read and describe-configs all groups; highwater acl add alice may read topic dlq.jobs"
+         highwater acl add alice may read and describe-configs all groups
+         highwater acl add alice may read topic dlq.jobs"
     ));
     let denied = try_run("$alice group redrive workers --revive --execute");
     assert!(!denied.ok() && denied.stderr().contains("TOPIC_AUTHORIZATION_FAILED"), "{}", denied.stderr());

@@ -71,7 +71,9 @@ pub(crate) struct Redrive {
     #[arg(long, conflicts_with_all = ["to", "trust_topic", "skip_refused"])]
     revive: bool,
     /// Show the progress of the group's last job
-    #[arg(long, conflicts_with_all = ["cancel", "to", "trust_topic", "skip_refused", "dead_letter_topic", "max", "dry_run", "execute"])]
+    #[arg(long, conflicts_with_all = [
+        "cancel", "to", "trust_topic", "skip_refused", "dead_letter_topic", "max", "dry_run", "execute",
+    ])]
     status: bool,
     /// End the group's running job; the records that it has revived stay so
     #[arg(long, conflicts_with_all = ["to", "trust_topic", "skip_refused", "dead_letter_topic", "max", "dry_run"])]

@@ -87,9 +87,11 @@ mod tests {
                     SubscribedTopic { partitions, subscribers: (0..32).filter(|bit| (bits >> bit) & 1 == 1).collect() }
                 };
                 let topics: BTreeMap<_, _> = (0..).map(id).zip(step.into_iter().map(topic)).collect();
-                let assigned = |present: &[TopicPartitions]| assign_within(pairs_max, &topics, &Vec::from_iter(present));
+                let assigned =
+                    |present: &[TopicPartitions]| assign_within(pairs_max, &topics, &Vec::from_iter(present));
                 present = assigned(&present);
-                let all_fit = topics.values().map(|it| it.partitions * it.subscribers.len()).sum::<usize>() <= pairs_max;
+                let all_fit =
+                    topics.values().map(|it| it.partitions * it.subscribers.len()).sum::<usize>() <= pairs_max;
                 let fewest_pairs: usize = topics.values().map(|it| it.partitions + it.subscribers.len()).sum();
                 prop_assert!(present.iter().flat_map(|own| own.values()).flatten().count() <= pairs_max + fewest_pairs);
                 prop_assert!(present.iter().flat_map(|own| own.keys()).all(|id| topics.contains_key(id)));

@@ -9,9 +9,9 @@
 //! ```
 //!
 //! A record without a slot holds a whole state. A large state would make each acknowledgement expensive, so its changes
-//! are patches, which are applied in the order of the log. Each patch also repeats some unchanged runs, and this *sweep*
-//! moves through all offsets. After one turn, the records before the turn are needless. Turns use the even and the odd
-//! slots in turn, so compaction removes only needless records.
+//! are patches, which are applied in the order of the log. Each patch also repeats some unchanged runs, and this
+//! *sweep* moves through all offsets. After one turn, the records before the turn are needless. Turns use the even and
+//! the odd slots in turn, so compaction removes only needless records.
 //!
 //! Kafka's tools and releases before 0.4 skip keys of an unknown version. Slots and version 1 need feature level 5.
 

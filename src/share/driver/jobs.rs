@@ -133,8 +133,8 @@ impl Driver {
                 if machine.is_stalled(state.readable_end, &state.rules) {
                     let (group, topic, partition) = (&share.group, &share.source.topic, share.source.id.partition);
                     limits::SHARE_DEFERRED.note_refusal(format_args!(
-                        "share group {group:?} takes no new records of {topic}-{partition}, because {waiting} wait for a \
-                         retry or for their key"
+                        "share group {group:?} takes no new records of {topic}-{partition}, because {waiting} wait for \
+                         a retry or for their key"
                     ));
                 }
                 let deferred = first(counts.deferred, |state| matches!(state, State::Deferred { .. }));

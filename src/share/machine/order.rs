@@ -45,8 +45,8 @@ impl Machine {
         if let Order::Unread(token) = self.order { Some(token) } else { None }
     }
 
-    /// Takes the ascending keys of all records that were unfinished when the `token` was given, and the offsets of those
-    /// that the log has lost. Returns false while one of these is locked, because it may have any key.
+    /// Takes the ascending keys of all records that were unfinished when the `token` was given, and the offsets of
+    /// those that the log has lost. Returns false while one of these is locked, because it may have any key.
     pub(crate) fn set_keys(&mut self, token: u64, keys: &[(Offset, KeyHash)], gone: &[Offset]) -> bool {
         if self.unread_keys() != Some(token) {
             return true;

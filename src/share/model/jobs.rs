@@ -179,7 +179,9 @@ proptest! {
         unfinished_max in 1..30i64,
     ) {
         let (backoff, backoff_max) = (Duration::from_secs(backoff), Duration::from_secs(10));
-        let rules = Rules { is_ordered, backoff, backoff_max, deferred_max, unfinished_max, has_dead_letter_topic: true, ..RULES };
+        let has_dead_letter_topic = true;
+        let rules =
+            Rules { is_ordered, backoff, backoff_max, deferred_max, unfinished_max, has_dead_letter_topic, ..RULES };
         let (locks, retries, stored_retries, revived) = Default::default();
         let (machine, now, stored) = (Machine::default(), Now::read(), Default::default());
         let mut world = World { machine, rules, now, stored, locks, retries, stored_retries, revived };
@@ -187,7 +189,8 @@ proptest! {
         for event in &events {
             world.act(event);
             let counts = world.machine.unfinished();
-            prop_assert!(counts.deferred + counts.blocked <= deferred_max + unfinished_max + world.revived.len() as i64);
+            let waiting_max = deferred_max + unfinished_max + world.revived.len() as i64;
+            prop_assert!(counts.deferred + counts.blocked <= waiting_max);
         }
         [Event::Wait(30), Event::Wait(10), Event::Letters].iter().for_each(|event| world.act(event));
         while world.fetch(0, 1) > 0 {

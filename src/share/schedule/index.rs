@@ -196,8 +196,8 @@ impl Index {
         self.chunks.values().any(|chunk| chunk.stored.oldest < log_start.0)
     }
 
-    /// Takes out the fresh records, and those of small chunks, and returns them as the blocks of a new chunk. The caller
-    /// appends the blocks, and adds the chunk. So a few records with long delays do not keep many chunks alive.
+    /// Takes out the fresh records, and those of small chunks, and returns them as the blocks of a new chunk. The
+    /// caller appends the blocks, and adds the chunk. So a few records with long delays do not keep many chunks alive.
     pub(super) fn seal(
         &mut self,
         log_start: Offset,

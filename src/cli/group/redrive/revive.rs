@@ -201,7 +201,8 @@ pub(super) async fn show(mut jobs: Jobs, group: &str, cancels: bool, format: For
 pub(super) fn refuse_beside(status: &Status, group: &str) -> anyhow::Result<()> {
     let Some(job) = status.open_job() else { return Ok(()) };
     bail!(
-        "nothing was changed: a redrive of this group is {}; see `highwater group redrive {} --status`, or end it with --cancel",
+        "nothing was changed: a redrive of this group is {}; see `highwater group redrive {} --status`, or end \
+         it with --cancel",
         job.state,
         operand(group)
     )
