@@ -1,8 +1,11 @@
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.Scanner;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
@@ -13,6 +16,7 @@ import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -58,7 +62,9 @@ public final class Workers {
         for (Scanner input = new Scanner(System.in); input.hasNextLine(); ) {
             String[] words = input.nextLine().split(" ");
             System.out.println(switch (words[0]) {
-                case "fill" -> workers.fill(Integer.parseInt(words[1]));
+                case "fill" -> workers.fill(Integer.parseInt(words[1]), Integer.parseInt(words[2]));
+                case "defer" -> workers.defer(words[1], Integer.parseInt(words[2]));
+                case "set" -> workers.set(words[1], words[2], words[3]);
                 case "join" -> workers.join(words[1], Integer.parseInt(words[2]), words[3].equals("timed"));
                 case "run" -> workers.run(Long.parseLong(words[1]));
                 case "roles" -> workers.roles();
@@ -71,14 +77,17 @@ public final class Workers {
     }
 
     /** Creates and fills the topic. The producer has its default settings, so a batch has 16 KiB. */
-    private String fill(int valueBytes) throws Exception {
+    private String fill(int valueBytes, int keys) throws Exception {
+        Random random = new Random(1);
         NewTopic topic = new NewTopic(TOPIC, partitions, (short) 3).configs(Map.of("min.insync.replicas", "2"));
         admin.createTopics(List.of(topic)).all().get();
         byte[] value = new byte[valueBytes];
         try (var producer = new KafkaProducer<>(client, new ByteArraySerializer(), new ByteArraySerializer())) {
             for (long round = 0; round < recordsPerPartition; round++) {
                 for (int partition = 0; partition < partitions; partition++) {
-                    Future<?> sent = producer.send(new ProducerRecord<>(TOPIC, partition, null, value));
+                    int number = random.nextInt(Math.max(keys / partitions, 1)) * partitions + partition;
+                    byte[] key = keys == 0 ? null : Integer.toString(number).getBytes(StandardCharsets.UTF_8);
+                    Future<?> sent = producer.send(new ProducerRecord<>(TOPIC, partition, key, value));
                     // The first write waits for the new leader, and the last one for all others.
                     if (round == 0 || round == recordsPerPartition - 1) {
                         sent.get();
@@ -89,11 +98,32 @@ public final class Workers {
         return "{}";
     }
 
+    private String set(String name, String config, String value) throws Exception {
+        var change = new AlterConfigOp(new ConfigEntry(config, value), AlterConfigOp.OpType.SET);
+        var resource = new ConfigResource(ConfigResource.Type.GROUP, name);
+        admin.incrementalAlterConfigs(Map.of(resource, List.of(change))).all().get();
+        return "{}";
+    }
+
+    /** Lets a group with a back-off fail every second one of its first records, until this many are deferred. */
+    private String defer(String name, int count) {
+        Map<String, Object> config = new HashMap<>(client);
+        config.putAll(Map.of("group.id", name, "share.acknowledgement.mode", "explicit"));
+        try (var consumer = new KafkaShareConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
+            consumer.subscribe(List.of(TOPIC));
+            for (int deferred = 0; deferred < count; consumer.commitSync()) {
+                for (var record : consumer.poll(Duration.ofMillis(100))) {
+                    boolean fails = record.offset() % 2 == 0;
+                    consumer.acknowledge(record, fails ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
+                    deferred += fails ? 1 : 0;
+                }
+            }
+        }
+        return "{}";
+    }
+
     /** Starts the workers of a new group, and waits until each of them has records and its final assignment. */
     private String join(String name, int count, boolean timesConfirmations) throws Exception {
-        var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
-        var resource = new ConfigResource(ConfigResource.Type.GROUP, name);
-        admin.incrementalAlterConfigs(Map.of(resource, List.of(earliest))).all().get();
         group = name;
         pauseMs = IDLE_PAUSE_MS;
         isLeaving = false;
@@ -145,7 +175,7 @@ public final class Workers {
         }
     }
 
-    /** Works at full speed until the time is over or a partition runs out. Counts by the stored start offsets. */
+    /** Works at full speed until the time is over or a partition runs out. Counts by the stored lag. */
     private String run(long limitMs) throws Exception {
         long before = acknowledged();
         long began = System.nanoTime();
@@ -161,7 +191,7 @@ public final class Workers {
     private long acknowledged() throws Exception {
         var offsets = admin.listShareGroupOffsets(Map.of(group, new ListShareGroupOffsetsSpec()));
         var found = offsets.partitionsToOffsetInfo(group).get().values();
-        return found.stream().mapToLong(one -> one == null ? 0 : one.startOffset()).sum();
+        return found.stream().mapToLong(one -> one == null ? 0 : recordsPerPartition - one.lag().orElseThrow()).sum();
     }
 
     /** Returns the group's coordinator and each partition's leader, and begins to time the gaps. */
