@@ -18,6 +18,7 @@ mod links;
 mod local_groups;
 mod promotion;
 mod reversal;
+mod schedules;
 mod schemas;
 pub(crate) mod service;
 mod settings;

@@ -2,7 +2,7 @@
 
 use super::links::{self, LinkTopics, Links};
 use super::promotion::{Promotion, RETRY_PAUSE};
-use super::{bans, schemas};
+use super::{bans, schedules, schemas};
 use futures::TryFutureExt;
 use highwater_admin_context::errors;
 use highwater_metadata::image::Image;
@@ -63,6 +63,7 @@ async fn try_to_promote(
         return Ok(ChangeMirrorResponse { warnings, ..Default::default() });
     }
 
+    schedules::check_paused(links, link, &names).await.map_err(refusal)?;
     if request.deny_writes {
         bans::impose(links, link, &names).await.map_err(refusal)?;
     }
@@ -80,6 +81,7 @@ async fn try_to_promote(
     }
     let image = links.image();
     warnings.extend(consequences(&image, link, &names));
+    warnings.extend(schedules::left_behind(links, link, &names).await);
     warnings.extend(schemas::after_takeover(links, link).await);
     let left = Vec::from_iter(unpromoted(&image, &link.name, &request.topics).unwrap_or_default().into_keys());
     if !left.is_empty() {

@@ -279,8 +279,9 @@ impl Receiver<'_> {
         let may_skip_from = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from);
         // A link that was created a little later would not have had these records either.
         let are_older_than_link = self.cursor.backlog.as_ref().is_some_and(|backlog| start <= backlog.end);
-        // Kafka Streams deletes the records of these topics as soon as it has processed them.
-        let are_consumed = self.copy.topic.ends_with("-repartition");
+        // Kafka Streams and schedules delete the records of these topics as soon as they have passed them on.
+        let topic = &self.copy.topic;
+        let are_consumed = topic.ends_with("-repartition") || self.image.schedule_target(topic).is_some();
         may_skip_from >= Some(self.status.log_end) || are_older_than_link || are_consumed
     }
 

@@ -88,6 +88,10 @@ pub async fn describe(source: &Source, topics: &[String]) -> Result<TopicConfigs
     Ok(described)
 }
 
+pub fn value_of<'a>(configs: &'a [SourceConfig], name: &str) -> Option<&'a str> {
+    configs.iter().find(|config| config.name == name).map(|config| config.value.as_str())
+}
+
 /// Returns the values that a topic of this cluster has unless it sets others. The configs that demand schemas are left
 /// out unless the link copies those, because the promoted topic would refuse the ids of the source's registry.
 pub fn defaults(image: &Image, node: &NodeConfig, has_schemas: bool) -> BTreeMap<&'static str, String> {
@@ -146,7 +150,7 @@ fn is_local(name: &str, has_schemas: bool) -> bool {
         return !has_schemas;
     }
     if schedule::is_topic_config(name) {
-        // A promotion pauses the source's schedule, and the copy must then run.
+        // The source's schedule is paused for a promotion, and the copy must then run.
         return name == schedule::PAUSED.name();
     }
     [topic::MIN_INSYNC_REPLICAS.name(), topic::UNCLEAN_LEADER_ELECTION.name()].contains(&name)
