@@ -75,7 +75,7 @@ pub struct Produce {
     #[arg(long, value_name = "DURATION", value_parser = times::duration_ms)]
     delay: Option<i64>,
     /// Deliver the records at this time, such as 2027-01-04T09:00:00Z; the topic must be a schedule topic
-    #[arg(long, value_name = "TIME", value_parser = times::datetime_ms, conflicts_with = "delay")]
+    #[arg(long, value_name = "TIME", value_parser = schedules::due_time_ms, conflicts_with = "delay")]
     at: Option<i64>,
 }
 

@@ -10,16 +10,19 @@ use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTopicRequest, DescribeTopicResponse, Schedule};
 use highwater_text::amounts::{ago, duration, thousands};
 use highwater_text::quoting::operand;
+use highwater_text::times;
 use std::collections::HashMap;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(10);
+/// A time in 1973. Smaller numbers, such as 0900 or 20270104, were not meant as milliseconds.
+const DUE_TIME_MIN_MS: i64 = 100_000_000_000;
 
 /// Returns the lines of a description. Their labels take `width` characters.
 pub(crate) fn lines(schedule: &Schedule, width: usize) -> Vec<String> {
     let (Schedule { topic, target, .. }, now_ms) = (schedule, clock::wall_ms());
     let count = match schedule.unknown {
-        true => "an unknown number of".to_string(),
+        true => "an unknown number".to_string(),
         false => thousands(schedule.scheduled),
     };
     let mut line = format!("{:width$}{count} scheduled in {topic}, for {target}", "delays");
@@ -34,6 +37,16 @@ pub(crate) fn lines(schedule: &Schedule, width: usize) -> Vec<String> {
     let flaws = [("problem", &schedule.problem), ("warning", &schedule.warning)];
     let flaws = flaws.into_iter().filter_map(|(label, text)| Some(format!("{label:width$}{}", text.as_ref()?)));
     [line].into_iter().chain(flaws).collect()
+}
+
+/// Parses the time of `produce --at`.
+pub(crate) fn due_time_ms(text: &str) -> Result<i64, String> {
+    match times::datetime_ms(text)? {
+        ms @ ..DUE_TIME_MIN_MS => {
+            Err(format!("this means {} UTC; give a time such as 2027-01-04T09:00:00Z", times::shown(ms)))
+        }
+        ms => Ok(ms),
+    }
 }
 
 /// Fails unless the topic is a schedule topic. Any other would deliver a delayed record at once.

@@ -33,6 +33,7 @@ fn records_arrive_when_they_are_due_and_operators_see_the_others() {
     assert_refused(&cluster, "produce jobs --delay 1s </dev/null", "highwater.schedule.target=jobs");
     assert!(run(&cluster, &format!("{CREATE} --config retention.ms=1")).contains("2 partitions"));
     assert_refused(&cluster, "produce jobs --delay 1s </dev/null", "its schedule topic later");
+    assert_refused(&cluster, "produce later --at 0900 </dev/null", "this means 1970-01-01");
     let began_ms = wall_ms();
     run(
         &cluster,
@@ -187,4 +188,58 @@ fn many_records_arrive_once_although_each_node_is_killed() {
     });
     cluster.kill_and_start_all();
     wait_for_scheduled(&cluster, 1);
+}
+
+#[test]
+fn records_that_became_due_during_an_outage_arrive_in_the_order_of_their_times() {
+    let cluster = Cluster::start("delays-outage", 1, &SETTINGS);
+    cluster.create_topic("jobs", 1, 1, &[]);
+    run(&cluster, &format!("{CREATE} --config highwater.schedule.paused=true"));
+    // A new leader needs several turns to scan these, and the last one is due first.
+    let (mut connection, due_ms) = (Connection::open(&cluster.bootstrap()), wall_ms() + 5_000);
+    for number in (0..12).rev() {
+        let (mut batch, key, at) = (BatchBuilder::new(), number.to_string(), (due_ms + number).to_string());
+        let headers = [("highwater.deliver.at", Some(at.as_bytes()))];
+        batch.append(wall_ms(), Some(key.as_bytes()), Some(&vec![b'v'; 600_000]), &headers);
+        connection.call(9, &produce_request("later", batch.build().unwrap()));
+    }
+    wait_for_scheduled(&cluster, 12);
+    run(&cluster, "highwater topic config set later highwater.schedule.paused=false");
+    cluster.kill(1);
+    wait_for("all records are due", DEADLINE, || (wall_ms() > due_ms + 12).then_some(()));
+    cluster.start_node(1);
+    let arrived = records(&cluster, "jobs --from-beginning --max 12");
+    let keys: Vec<i64> = arrived.iter().map(|record| record["key"].as_str().unwrap().parse().unwrap()).collect();
+    assert_eq!(keys, Vec::from_iter(0..12));
+}
+
+#[test]
+fn a_link_passes_delivered_records_and_a_promotion_looks_at_the_schedules_of_the_source() {
+    let [source, here] = ["delays-gap-source", "delays-gap-copy"].map(|name| Cluster::start(name, 1, &SETTINGS));
+    source.create_topic("jobs", 1, 1, &[]);
+    run(&source, &format!("{CREATE}; echo first | highwater produce later"));
+    run(&source, &format!("{} --config highwater.schedule.paused=true", CREATE.replace("later", "forgotten")));
+    run(&source, "echo left | highwater produce forgotten");
+    run(&here, &format!("highwater mirror create old --source {} --topics 'jobs|later'", source.bootstrap()));
+    let offset = |cluster: &Cluster, name: &str| {
+        let described = try_run(cluster, "highwater topic describe later -o json").stdout();
+        serde_json::from_str::<Value>(&described).ok()?["partitions"][0]["offsets"][name].as_i64()
+    };
+    wait_for("the copy has begun", DEADLINE, || offset(&here, "log_end").filter(|end| *end > 0));
+    here.kill(1);
+    let copied_end = offset(&source, "log_end");
+    run(&source, "echo second | highwater produce later");
+    wait_for("the source deletes the record", DEADLINE, || (offset(&source, "log_start") > copied_end).then_some(()));
+    run(&source, "echo pending | highwater produce later --delay 1d");
+    here.start_node(1);
+    wait_for("the copy goes on", DEADLINE, || (offset(&here, "log_end") == offset(&source, "log_end")).then_some(()));
+
+    assert_refused(&here, "mirror promote old --timeout 80s", "later still runs at the source");
+    run(&source, "highwater topic config set later highwater.schedule.paused=true");
+    let printed = run(&here, "highwater mirror promote old --timeout 80s 2>&1");
+    assert!(printed.contains("the source keeps schedule topic forgotten"), "{printed}");
+    wait_for_scheduled(&here, 1);
+    run(&here, &format!("highwater mirror create rest --source {} --topics forgotten", source.bootstrap()));
+    run(&here, "highwater mirror promote rest --timeout 80s");
+    assert_eq!(values(&here, "--max 3"), ["first", "second", "left"]);
 }

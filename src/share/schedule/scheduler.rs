@@ -130,6 +130,10 @@ impl Scheduler {
     /// Takes the next due records out of the index, as many as fit into one batch. The caller must store their step, or
     /// else drop this scheduler.
     pub(super) fn plan(&mut self, now_ms: i64, bytes_max: usize) -> Result<Option<Planned>, ScheduleError> {
+        // After an outage, a record that is not scanned yet may have been due before those in the index.
+        if !self.has_scanned_old_records() {
+            return Ok(None);
+        }
         let mut picks = self.index.due(now_ms, STEP_RECORDS_MAX, &mut |at| journal::read_block(&self.source, at))?;
         let (mut batch, mut count) = (BatchBuilder::new(), 0);
         self.records.read_bytes = 0;
