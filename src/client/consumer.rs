@@ -45,6 +45,7 @@ pub struct OutOfRange {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReceivedRecord {
     pub offset: i64,
+    pub leader_epoch: i32,
     pub timestamp_ms: i64,
     /// Whether the broker set the timestamp, and not the producer.
     pub is_append_time: bool,
@@ -209,6 +210,7 @@ pub(super) fn read(
             if record.offset.0 >= position {
                 found.push(ReceivedRecord {
                     offset: record.offset.0,
+                    leader_epoch: batch.header.leader_epoch.0,
                     timestamp_ms: record.timestamp_ms,
                     is_append_time: batch.header.timestamp_type() == TimestampType::LogAppendTime,
                     key: owned(record.key),

@@ -1,6 +1,6 @@
 //! Lets the leaders of partitions load share partitions that no member fetches from.
 //!
-//! Only a group's coordinator knows that dead letters wait, that a redrive runs, or that a partition needs its start.
+//! Only a group's coordinator knows that letters, locks or retries wait, that a redrive runs, or that a start is due.
 //! It asks the leader each second for as long as that lasts, so a lost call or a new leader needs no special care.
 
 use super::states::{LocalReplicas, ReplicaClient, id_of, partition_of};

@@ -29,13 +29,13 @@ use prost::Message;
 use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::Arc;
-
-/// The most share partitions, and the most partitions of schedule topics, in the facts.
-const QUEUES_MAX: usize = 100;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+
+/// The most share partitions, and the most partitions of schedule topics, in the facts.
+const QUEUES_MAX: usize = 100;
 
 const HANGING_MAX: usize = 100;
 /// The time for a search for hanging transactions. Each is well below the wait of the node that asks.
@@ -126,7 +126,8 @@ impl LocalNode {
             .min();
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
-        let mut held: Vec<_> = queues.iter().filter(|led| led.deferred + led.blocked > 0).cloned().collect();
+        let mut held: Vec<_> =
+            queues.iter().filter(|led| led.is_stalled || led.deferred + led.blocked > 0).cloned().collect();
         held.sort_by_key(|led| Reverse((led.is_stalled, led.blocked, led.deferred)));
         let schedules = self.shares.get().map(|shares| shares.schedules().statistics()).unwrap_or_default();
         let troubled =

@@ -7,7 +7,7 @@ use super::decoder::Scratch;
 use super::error::RecordError;
 use super::source::{Decompressed, Source};
 use super::varint::{take_int, take_long};
-use highwater_ids::Offset;
+use highwater_ids::{LeaderEpoch, Offset};
 
 const INT_BYTES_MAX: usize = 5;
 /// Bytes before a key at most: length, attributes, timestamp delta, offset delta, and the key's length.
@@ -17,6 +17,7 @@ const START_BYTES_MAX: usize = 3 * INT_BYTES_MAX + 1 + 10;
 #[derive(Clone, Copy, Debug)]
 pub struct RecordHead<'a> {
     pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
     /// The client's time or the batch's append time, by the batch's [`TimestampType`].
     pub timestamp_ms: i64,
     pub key: Option<&'a [u8]>,
@@ -144,6 +145,7 @@ impl Start {
         }
         Some(RecordHead {
             offset: header.base_offset + i64::from(self.offset_delta),
+            leader_epoch: header.leader_epoch,
             timestamp_ms: match header.timestamp_type() {
                 TimestampType::LogAppendTime => header.max_timestamp_ms,
                 TimestampType::CreateTime => header.base_timestamp_ms.checked_add(self.timestamp_delta)?,

@@ -242,6 +242,9 @@ impl Driver {
             let next_expiry = share.update(|state| {
                 state.configure(&rules);
                 state.machine.expire(&rules, now);
+                if rules.is_ordered {
+                    state.machine.shorten_orphaned_locks(|id| self.is_member(share, id), &rules, clock::now());
+                }
                 if rules.is_ordered && now >= refreshed_at + LOCK_REFRESH && state.machine.unstored().len() < 1_000 {
                     state.machine.touch_locks();
                     refreshed_at = now;
@@ -267,6 +270,10 @@ impl Driver {
             let next_tick = now + TICK.min(rules.lock_duration);
             tokio::time::sleep_until(next_expiry.map_or(next_tick, |expiry| expiry.min(next_tick)).into()).await;
         }
+    }
+
+    fn is_member(&self, share: &SharePartition, id: &str) -> bool {
+        self.quorum.image().share_group(&share.group).is_some_and(|group| group.has_member(id))
     }
 
     /// Runs `job` on a thread that may wait for the disk. Never resolves if the node stops meanwhile.

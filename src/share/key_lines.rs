@@ -1,7 +1,7 @@
 //! The unfinished records of an ordered group, in one line for each key. Pure.
 //!
 //! The *head* of a line may be delivered, and the others are blocked. A line has several heads only if they were
-//! delivered before the group became ordered. Records without a key are in no line.
+//! held when the group became ordered. Records without a key are in no line.
 
 use super::types::KeyHash;
 use highwater_ids::Offset;

@@ -6,6 +6,7 @@ use highwater_ids::{LeaderEpoch, Offset, ProducerId};
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_records::batch::{self, BatchAt, BatchHeader};
 use highwater_records::record::{Record, Records};
+use highwater_records::scan::{RecordHead, scan};
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::request::ReadRequest;
@@ -93,13 +94,37 @@ pub(crate) fn for_each_record(
     Ok(())
 }
 
+/// Like [`for_each_record`], but without values and headers. So it also finds the records of a batch that decompresses
+/// to more than [`BATCH_BYTES_MAX`].
+pub(crate) fn for_each_head(
+    source: &Partition,
+    offsets: impl IntoIterator<Item = Offset>,
+    mut visit: impl FnMut(Offset, Option<&RecordHead<'_>>),
+) -> Result<(), PartitionError> {
+    let mut offsets = offsets.into_iter().peekable();
+    while let Some(&first) = offsets.peek() {
+        let piece = Piece::read(source, first, LOOKUP_BYTES, false)?;
+        for found in piece.batches.iter().filter(|found| !found.header.is_control()) {
+            if offsets.peek().is_some_and(|wanted| *wanted < found.header.end_offset()) {
+                // No client can read the records behind a malformed one either, so they count as missing.
+                let _whole_or_not = scan(found.of(&piece.bytes), usize::MAX, |record| {
+                    while let Some(wanted) = offsets.next_if(|wanted| *wanted <= record.offset) {
+                        visit(wanted, Some(record).filter(|record| record.offset == wanted));
+                    }
+                });
+            }
+        }
+        while let Some(missing) = offsets.next_if(|wanted| *wanted < piece.end) {
+            visit(missing, None);
+        }
+    }
+    Ok(())
+}
+
 /// Returns the timestamp of the record at this offset, if it can be read.
 pub(crate) fn timestamp_at(source: &Partition, offset: Offset) -> Option<i64> {
     let mut found = None;
-    let read = for_each_record(source, [offset], |_, record| {
-        found = record.map(|record| record.timestamp_ms);
-        false
-    });
+    let read = for_each_head(source, [offset], |_, record| found = record.map(|record| record.timestamp_ms));
     read.ok().and(found).filter(|ms| *ms >= 0)
 }
 

@@ -67,6 +67,8 @@ pub(super) struct PartitionState {
     pub used_at: Instant,
     pub counts: ShareTotals,
     pub dead_letter_error: Option<String>,
+    /// Why the keys of the unfinished records are still unknown.
+    pub key_problem: Option<String>,
     /// Unfinished offsets that were deleted from the log, until the driver has logged them.
     pub deleted_unreported: u64,
     pub holdup: Holdup,
@@ -135,6 +137,7 @@ impl SharePartition {
             used_at: clock::now(),
             counts: ShareTotals::default(),
             dead_letter_error: None,
+            key_problem: None,
             deleted_unreported: 0,
             holdup: Holdup::default(),
             job: None,
@@ -274,7 +277,8 @@ impl SharePartition {
             deferred: unfinished.deferred.unsigned_abs(),
             blocked: unfinished.blocked.unsigned_abs(),
             next_retry_in: state.machine.runs().next_due().map(|(at, _)| at.saturating_duration_since(clock::now())),
-            is_stalled: state.machine.is_stalled(state.readable_end, &state.rules),
+            is_stalled: state.machine.is_stalled(state.readable_end, &state.rules) || state.key_problem.is_some(),
+            key_problem: state.key_problem.clone(),
             holdup: state.holdup,
             accepted: state.counts.accepted,
             redelivered: state.counts.redelivered,

@@ -1,11 +1,11 @@
 //! Runs a share partition's part of a redrive: it reads letters, and makes their records available again for this group
 //! alone. The write that stores those records also stores how far the letters are used, so each letter counts once.
 //!
-//! Only if retention has deleted a record, its letter's copy is appended to the topic, by a transfer.
+//! Only if the log no longer has a record, its letter's copy is appended to the topic, by a transfer.
 
 use super::dead_letters::letter::{Origin, Payload};
 use super::error::ShareError;
-use super::lookup::{BATCH_BYTES_MAX, for_each_record};
+use super::lookup::{BATCH_BYTES_MAX, for_each_head};
 use super::machine::dead::Revival;
 use super::partition::SharePartition;
 use super::transfer::{self, SendError, Series};
@@ -61,7 +61,7 @@ pub(crate) enum StepError {
     Copies(#[from] SendError),
     #[error(
         "the compacted topic {0} has no record at offset {1} any more, so its letter's copy may be outdated; cancel \
-         the redrive, and send the copy elsewhere with --to"
+         the redrive, and send the copy elsewhere with --to TOPIC --max 1"
     )]
     Outdated(Arc<str>, Offset),
     #[error(
@@ -77,12 +77,15 @@ struct Letter {
     at: Offset,
     /// The offset of the dead record.
     offset: Offset,
+    /// A record of a later epoch has only taken the offset of a lost one.
+    epoch: LeaderEpoch,
     copy: Payload,
 }
 
 #[derive(Clone, Copy)]
 enum Original {
-    Found(Option<KeyHash>),
+    Found(Option<KeyHash>, LeaderEpoch),
+    /// Retention has deleted the record, or the log has lost it.
     Deleted,
     /// Compaction has replaced the record, so its copy must not come back either.
     Replaced,
@@ -134,15 +137,18 @@ impl Redriver {
         }
         let (letters, end) = self.read_letters(share, partition, offsets).await?;
         let originals = read_originals(share, &letters).await?;
-        let needs_copy = |letter: &Letter| {
-            !matches!(originals.get(&letter.offset), Some(Original::Found(_))) && letter.copy != Payload::default()
+        let original_of = |letter: &Letter| match originals.get(&letter.offset) {
+            Some(Original::Found(_, epoch)) if *epoch > letter.epoch => Original::Deleted,
+            original => original.copied().unwrap_or(Original::Deleted),
         };
+        let needs_copy =
+            |letter: &Letter| !matches!(original_of(letter), Original::Found(..)) && letter.copy != Payload::default();
         let copies = letters.iter().take_while(|letter| needs_copy(letter)).count();
         let mut outcome = Ok(true);
         if copies > 0 {
             let (image, topic) = (self.peers.image(), &share.source.topic);
             let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
-            let is_deleted = |letter: &&Letter| matches!(originals.get(&letter.offset), Some(Original::Deleted));
+            let is_deleted = |letter: &&Letter| matches!(original_of(letter), Original::Deleted);
             let copies = letters[..copies].iter().take_while(is_deleted).count();
             if config.compact || copies == 0 {
                 return Err(StepError::Outdated(topic.clone(), letters[0].offset));
@@ -163,8 +169,8 @@ impl Redriver {
         share.update(|state| {
             let mut letters = letters.iter().peekable();
             while let Some(letter) = letters.peek().filter(|letter| !needs_copy(letter)) {
-                let revival = match originals.get(&letter.offset) {
-                    Some(Original::Found(key)) => Some(state.machine.revive(letter.offset, *key, &state.rules)),
+                let revival = match original_of(letter) {
+                    Original::Found(key, _) => Some(state.machine.revive(letter.offset, key, &state.rules)),
                     _ => None,
                 };
                 match revival {
@@ -304,13 +310,14 @@ fn letters_in(
         if found.header.producer_id.is_of_letters() {
             for record in &Records::open(&bytes, BATCH_BYTES_MAX)? {
                 let record = record?;
-                let Some(offset) = origin.offset_in(&record).filter(|_| offsets.contains(&record.offset)) else {
+                let Some((offset, epoch)) = origin.place_in(&record).filter(|_| offsets.contains(&record.offset))
+                else {
                     continue;
                 };
                 if letters.len() == LETTERS_MAX {
                     return Ok((letters, record.offset));
                 }
-                letters.push(Letter { at: record.offset, offset, copy: Payload::of(&record) });
+                letters.push(Letter { at: record.offset, offset, epoch, copy: Payload::of(&record) });
             }
         }
         end = end.max(found.header.end_offset());
@@ -318,17 +325,18 @@ fn letters_in(
     if end > offsets.start { Ok((letters, end.min(offsets.end))) } else { Err(RecordError::Empty) }
 }
 
+/// Leaves out the offsets beyond the log's end.
 async fn read_originals(share: &SharePartition, letters: &[Letter]) -> Result<BTreeMap<Offset, Original>, StepError> {
-    let mut found: BTreeMap<Offset, Original> = letters.iter().map(|it| (it.offset, Original::Replaced)).collect();
-    let source = share.source.clone();
+    let (source, log_end) = (share.source.clone(), share.source.status().log_end);
+    let in_log = letters.iter().filter(|letter| letter.offset < log_end);
+    let mut found: BTreeMap<Offset, Original> = in_log.map(|it| (it.offset, Original::Replaced)).collect();
     let read = move || {
-        for_each_record(&source, Vec::from_iter(found.keys().copied()), |offset, record| {
+        for_each_head(&source, Vec::from_iter(found.keys().copied()), |offset, record| {
             match record {
-                Some(record) => found.insert(offset, Original::Found(record.key.map(KeyHash::of))),
+                Some(record) => found.insert(offset, Original::Found(record.key.map(KeyHash::of), record.leader_epoch)),
                 None if offset < source.status().log_start => found.insert(offset, Original::Deleted),
                 None => None,
             };
-            true
         })
         .map(|()| found)
     };

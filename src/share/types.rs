@@ -131,8 +131,10 @@ pub struct ShareStatistics {
     /// Records that wait for an earlier record of their key.
     pub blocked: u64,
     pub next_retry_in: Option<Duration>,
-    /// The partition takes no new records, because too many are deferred or blocked.
+    /// The partition takes no new records, because too many are deferred or blocked, or for `key_problem`.
     pub is_stalled: bool,
+    /// Why an ordered group does not know the keys of its unfinished records.
+    pub key_problem: Option<String>,
     pub holdup: Holdup,
     /// This count and the next two begin when this broker loads the partition.
     pub accepted: u64,
@@ -159,4 +161,6 @@ pub struct Blocker {
     pub state: &'static str,
     pub delivery_count: i16,
     pub blocked: u64,
+    /// The time that its lock has left, if no member can acknowledge the record.
+    pub orphaned_for: Option<Duration>,
 }

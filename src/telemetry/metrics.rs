@@ -265,7 +265,7 @@ metrics! {
         "The offset of the record whose key blocks the most others. Missing if none is blocked.").of(SHARE_PARTITION);
     SHARE_STALLED = gauge("highwater_share_stalled_partitions", "partitions",
         "Partitions of share groups that take no new records, because `highwater.share.deferred.max` are deferred or \
-         blocked.");
+         blocked, or because the keys of an ordered group are unknown.");
     SHARE_REVIVED = counter("highwater_share_revived_records_total", "records",
         "Dead records that a redrive has made available again.");
     SHARE_REDELIVERED = counter("highwater_share_redelivered_records_total", "records",

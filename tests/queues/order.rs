@@ -1,10 +1,12 @@
 //! Back-off and order by key, with raw requests, and how operators see the records that wait.
 
 use super::*;
-use crate::security::fixture::Connection;
+use crate::security::fixture::{Connection, produce_request};
 use crate::share::member::*;
 use crate::share::queue::{Queue, start_cluster};
 use highwater::records::batch::batches;
+use highwater::records::builder::BatchBuilder;
+use highwater::records::compression::Compression;
 use std::time::Instant;
 
 fn leader(cluster: &Cluster) -> u16 {
@@ -154,4 +156,70 @@ fn one_fetch_brings_the_records_of_all_partitions_and_a_long_job_keeps_its_conne
     });
     assert!(Connection::open(&cluster.bootstrap()).is_closed(), "a later idle connection ends");
     member.settle(rounds - 1..rounds, ACCEPT);
+}
+
+#[test]
+fn a_batch_that_is_too_large_to_open_keeps_its_order_and_can_be_revived() {
+    let cluster = start_cluster("order-large", 1, &["group.initial.rebalance.delay.ms=0"]);
+    cluster.create_topic("jobs", 1, 1, &["max.message.bytes=2000000"]);
+    cluster.create_topic("dlq.jobs", 1, 1, &[ACCEPTS_LETTERS]);
+    let queue = Queue::open(&cluster.bootstrap(), "jobs");
+    queue.configure("highwater.share.order=key");
+    queue.configure("errors.deadletterqueue.topic.name=dlq.jobs");
+    let mut batch = BatchBuilder::new().compression(Compression::Zstd);
+    for key in [b"a", b"a", b"b"] {
+        batch.append(0, Some(key), Some(&vec![0; 22 << 20]), &[]);
+    }
+    Connection::open(&cluster.bootstrap()).call(9, &produce_request("jobs", batch.build().unwrap()));
+    let mut first = Member::join(&queue, "first");
+    assert_eq!(first.take_all(2), [(0, 1), (2, 1)]);
+    first.settle(0..1, RELEASE);
+    first.settle(2..3, REJECT);
+    wait_for_letters(&cluster, &queue.group, 1);
+    cluster.kill_and_start_all();
+    let mut second = Member::join(&queue, "second");
+    assert_eq!(second.take(10), [(0, 2)]);
+    assert_eq!(json_of(&cluster, "group redrive jobs:workers --revive --execute")["job"]["revived"], 1);
+    assert_eq!(second.take(10), [(2, 1)]);
+}
+
+#[test]
+fn a_lock_without_a_worker_is_shown_and_can_be_shortened() {
+    let cluster = start_cluster("order-orphan", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    run(&cluster, "printf 'a:1\\na:2\\nb:1\\n' | highwater produce jobs -k :");
+    let mut first = Member::join(&queue, "first");
+    assert_eq!(first.take_all(2), [(0, 1), (2, 1)]);
+    first.settle(2..3, ACCEPT);
+    // No member fetches from the new leaders.
+    cluster.kill_and_start_all();
+    wait_for_finding(&cluster, "without a worker");
+    assert!(run(&cluster, "highwater group describe jobs:workers").contains("no worker can acknowledge it"));
+    wait_for_console(&cluster, "group?group=jobs:workers", "No worker can acknowledge it");
+
+    run(&cluster, "highwater topic purge jobs --partition 0 --before-offset 1 --yes");
+    cluster.kill_and_start_all();
+    wait_for_finding(&cluster, "a locked record was deleted");
+    wait_for_metric(&cluster, "highwater_share_stalled_partitions", 1.0);
+    wait_for_console(&cluster, "group?group=jobs:workers", "a locked record was deleted");
+
+    queue.configure("share.record.lock.duration.ms=1000");
+    wait_for_metric(&cluster, "highwater_share_stalled_partitions", 0.0);
+    queue.configure("share.record.lock.duration.ms=600000");
+    assert_eq!(Member::join(&queue, "second").take(10), [(1, 1)]);
+}
+
+#[test]
+fn records_that_were_deferred_before_the_order_was_turned_on_keep_it() {
+    let cluster = start_cluster("order-late", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.backoff.ms=600000");
+    run(&cluster, "seq -f a:%g 4 | highwater produce jobs -k :");
+    let mut member = Member::join(&queue, "first");
+    member.take_all(4);
+    member.settle(0..4, RELEASE);
+    queue.configure("highwater.share.order=key");
+    let described = wait_described(&cluster, &queue.group, "a key blocks", |it| it["queue"]["blocker"]["offset"] == 0);
+    assert_eq!((&described["queue"]["deferred"], &described["queue"]["blocked"]), (&json!(1), &json!(3)));
 }

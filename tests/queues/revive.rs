@@ -45,6 +45,7 @@ fn each_letter_revives_its_record_once_and_no_other_group_sees_it() {
     run(&cluster, "highwater group delete highwater-redrive.workers");
     run(&cluster, "highwater group reset-offsets workers --topic jobs --to-latest --execute");
     assert_eq!(json_of(&cluster, "group redrive workers")["revived"], 4);
+    assert_eq!(json_of(&cluster, "group redrive workers --revive")["passed"], 4);
     assert_eq!(json_of(&cluster, "group redrive workers --include-revived")["sent"], 6);
     run(&cluster, "for n in 1 2; do highwater group redrive workers --revive --execute & done; wait");
     assert_eq!(take(&cluster, 2, "reject"), ["5", "6"]);
@@ -160,4 +161,43 @@ fn a_job_and_a_target_need_the_callers_permissions() {
     assert_eq!(create(), kafka_protocol::ResponseError::TopicAuthorizationFailed.code());
     run("highwater acl add alice may write topic jobs");
     assert_eq!(create(), 0);
+}
+
+#[test]
+fn a_letter_brings_back_no_record_that_has_only_taken_the_offset_of_a_lost_one() {
+    let cluster = Cluster::start("revive-lost", 3, &[&SETTINGS[..], &["group.initial.rebalance.delay.ms=0"]].concat());
+    cluster.create_topic("jobs", 1, 2, &["min.insync.replicas=1"]);
+    cluster.create_topic("dlq.jobs", 1, 3, &[ACCEPTS_LETTERS]);
+    configure(&cluster, "workers", &format!("{LETTERS} {COPY}"));
+    configure(&cluster, "bare", LETTERS);
+    run(&cluster, "echo kept | highwater produce jobs");
+    take(&cluster, 1, "accept");
+    let leader = leaders::partitions(&cluster, "jobs").expect("the topic")[0].0 as u16;
+    let replicas = json_of(&cluster, "topic describe jobs")["partitions"][0]["replicas"].clone();
+    let replicas: Vec<u16> = serde_json::from_value(replicas).expect("ids");
+    let follower = replicas.into_iter().find(|node| *node != leader).expect("a follower");
+    cluster.kill(follower);
+    run(&cluster, "seq 3 | highwater produce jobs");
+    take(&cluster, 3, "reject");
+    wait_for_letters(&cluster, "workers", 3);
+    records(&cluster, "jobs --share bare --max 4 --ack reject");
+    wait_for_letters(&cluster, "bare", 7);
+    cluster.kill(leader);
+    cluster.start_node(follower);
+    wait_for("the follower leads", DEADLINE, || {
+        try_run(&cluster, "highwater topic elect jobs --unclean --yes");
+        (leaders::partitions(&cluster, "jobs")?[0].0 as u16 == follower).then_some(())
+    });
+    cluster.start_node(leader);
+    for topic in ["dlq.jobs", "__consumer_offsets"] {
+        leaders::wait_in_sync(&cluster, topic);
+    }
+    wait_described(&cluster, "workers", "the group is back at the end", |it| it["partitions"][0]["committed"] == 1);
+    run(&cluster, "echo new | highwater produce jobs");
+    assert_eq!(take(&cluster, 1, "accept"), ["new"]);
+
+    assert_eq!(json_of(&cluster, "group redrive bare")["sent"], 1, "only the first record is left");
+    let job = json_of(&cluster, "group redrive workers --revive --execute")["job"].clone();
+    assert_eq!((&job["copied"], &job["revived"]), (&json!(3), &json!(0)));
+    assert_eq!(take(&cluster, 3, "accept"), ["1", "2", "3"]);
 }

@@ -210,6 +210,7 @@ fn sum(all: impl IntoIterator<Item = QueueCounts>) -> QueueCounts {
         next_retry_in_ms: sum.next_retry_in_ms.into_iter().chain(one.next_retry_in_ms).min(),
         blocker: sum.blocker.into_iter().chain(one.blocker).max_by_key(|blocker| blocker.blocked),
         stalled_partitions: sum.stalled_partitions + one.stalled_partitions,
+        key_problem: sum.key_problem.or(one.key_problem),
         waiting_unknown: sum.waiting_unknown || one.waiting_unknown,
         locked_unknown: sum.locked_unknown || one.locked_unknown,
         archiving_unknown: sum.archiving_unknown || one.archiving_unknown,

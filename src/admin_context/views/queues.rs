@@ -13,13 +13,14 @@ const HELD_WARNING: Duration = Duration::from_secs(3);
 pub fn queue(led: ShareStatistics) -> LedQueue {
     let ShareStatistics { waiting, locked, archiving, redelivered, dead, deferred, blocked, holdup, .. } = led;
     let (topic, partition) = (led.topic.to_string(), led.partition.partition);
-    let blocker = |Blocker { offset, state, delivery_count, blocked }| BlockingRecord {
+    let blocker = |Blocker { offset, state, delivery_count, blocked, orphaned_for }| BlockingRecord {
         topic: topic.clone(),
         partition,
         offset: offset.0,
         state: state.to_string(),
         delivery_count: delivery_count.into(),
         blocked,
+        orphaned_lock_ms: orphaned_for.map(|left| left.as_millis() as u64),
     };
     // The holdup is older than the counts.
     let counts = QueueCounts {
@@ -35,6 +36,7 @@ pub fn queue(led: ShareStatistics) -> LedQueue {
         next_retry_in_ms: led.next_retry_in.map(|wait| wait.as_millis() as u64),
         blocker: holdup.blocker.filter(|_| blocked > 0).map(blocker),
         stalled_partitions: led.is_stalled.into(),
+        key_problem: led.key_problem,
         ..QueueCounts::default()
     };
     LedQueue {

@@ -103,9 +103,17 @@ fn held_lines(queue: &QueueCounts, blocking_key: Option<&str>) -> Vec<String> {
             blocker.delivery_count
         )
     }));
+    lines.extend(queue.blocker.as_ref().and_then(|blocker| blocker.orphaned_lock_ms).map(|ms| {
+        format!(
+            "             no worker can acknowledge it; its lock ends in {}, or sooner if you lower \
+             share.record.lock.duration.ms",
+            amounts::duration(ms)
+        )
+    }));
     if queue.stalled_partitions > 0 {
+        let reason = queue.key_problem.as_deref().unwrap_or("see highwater.share.deferred.max");
         let stalled = counted(queue.stalled_partitions.into(), "partition");
-        lines.push(format!("problem      no new records are taken in {stalled}; see highwater.share.deferred.max"));
+        lines.push(format!("problem      no new records are taken in {stalled}; {reason}"));
     }
     lines
 }

@@ -67,7 +67,8 @@ pub(crate) struct Redrive {
     /// The share group
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
-    /// Let a job of the cluster make the records available again for this group alone, and append nothing
+    /// Let a job of the cluster make the records available again for this group alone; only for a deleted record does
+    /// it append the letter's copy
     #[arg(long, conflicts_with_all = ["to", "trust_topic", "skip_refused"])]
     revive: bool,
     /// Show the progress of the group's last job

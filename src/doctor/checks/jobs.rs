@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// A schedule catches up by itself after a failover or a burst, so only a longer delay is reported.
 const LATE_WARNING_MS: u64 = 30_000;
+/// Locks of the usual length end by themselves before anybody could act.
+const ORPHANED_WARNING_MS: u64 = 60_000;
 
 /// Names the worst partition of each share group.
 pub(crate) fn queues(facts: &Facts) -> Vec<Finding> {
@@ -20,7 +22,10 @@ pub(crate) fn queues(facts: &Facts) -> Vec<Finding> {
     }
     let finding = |(group, held): (&str, Vec<(&LedQueue, &QueueCounts)>)| {
         let is_failing = |counts: &QueueCounts| counts.blocker.as_ref().is_some_and(has_failed);
-        let (led, worst) = held.iter().max_by_key(|(_, it)| (it.stalled_partitions, is_failing(it), it.blocked))?;
+        let orphaned_ms =
+            |counts: &QueueCounts| counts.blocker.as_ref()?.orphaned_lock_ms.filter(|ms| *ms > ORPHANED_WARNING_MS);
+        let (led, worst) =
+            held.iter().max_by_key(|(_, it)| (it.stalled_partitions, orphaned_ms(it), is_failing(it), it.blocked))?;
         let sum = |count: fn(&QueueCounts) -> u64| held.iter().map(|(_, counts)| count(counts)).sum::<u64>();
         let (deferred, blocked) = (sum(|counts| counts.deferred), sum(|counts| counts.blocked));
         let oldest =
@@ -45,14 +50,21 @@ pub(crate) fn queues(facts: &Facts) -> Vec<Finding> {
                 Warning,
                 format!("The share group '{group}' takes no new records of {}-{}.", led.topic, led.partition),
             )
-            .mend("Find out why its jobs fail or are slow, or raise the group's highwater.share.deferred.max.")
+            .mend(match worst.key_problem {
+                Some(_) => "Remove that cause. The partition then goes on by itself.",
+                None => "Find out why its jobs fail or are slow, or raise the group's highwater.share.deferred.max.",
+            })
+        } else if let Some(left) = orphaned_ms(worst).map(duration) {
+            Finding::new(Warning, format!("A key of the share group '{group}' is locked for {left} without a worker."))
+                .mend("Once its job no longer runs, lower the group's share.record.lock.duration.ms for a moment.")
         } else if deferred > 0 || is_failing(worst) {
             Finding::new(Note, format!("Jobs of the share group '{group}' have failed, and hold records back."))
                 .mend("Look at the workers' logs. A record that keeps failing dies at share.delivery.count.limit.")
         } else {
             return None;
         };
-        Some(finding.because(waiting).run(format!("highwater group describe {}", operand(group))))
+        let reason = worst.key_problem.as_ref().map_or(waiting, |problem| format!("The reason: {problem}."));
+        Some(finding.because(reason).run(format!("highwater group describe {}", operand(group))))
     };
     by_group.into_iter().filter_map(finding).collect()
 }

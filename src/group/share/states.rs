@@ -138,7 +138,10 @@ impl ShareStates {
             // The leader must see the shortened log before new records take the finished offsets.
             let unclean_epoch = image.partition(*id).and_then(|partition| partition.unclean_epoch);
             let may_be_cut = is_read(state) && unclean_epoch.is_some_and(|epoch| epoch > state.leader_epoch);
-            needs_start || may_be_cut || state.has_open_redrive() || state.waiting_letters() > 0
+            // Stored locks run only from the load on, and only a leader reports deferred and blocked records.
+            let has_new_leader = image.partition(*id).is_some_and(|it| it.leader_epoch > state.leader_epoch);
+            let has_timers = has_new_leader && state.runs.iter().any(|run| run.time_ms != 0);
+            needs_start || may_be_cut || has_timers || state.has_open_redrive() || state.waiting_letters() > 0
         });
         let of_new_topics = assigned.iter().filter(|id| !self.has_topic(id.topic));
         with_work.map(|(id, _)| id).chain(of_new_topics).copied().collect()

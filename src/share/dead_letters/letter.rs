@@ -2,15 +2,16 @@
 
 use crate::types::{DeadRun, DeathCause};
 use bytes::Bytes;
-use highwater_ids::{Offset, TopicId};
+use highwater_ids::{LeaderEpoch, Offset, TopicId};
 use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Record;
 use highwater_wire::dead_letters::{
-    DELIVERY_COUNT_HEADER, GROUP_HEADER, MESSAGE_HEADER, OFFSET_HEADER, PARTITION_HEADER, TOPIC_HEADER, TOPIC_ID_HEADER,
+    DELIVERY_COUNT_HEADER, GROUP_HEADER, LEADER_EPOCH_HEADER, MESSAGE_HEADER, OFFSET_HEADER, PARTITION_HEADER,
+    TOPIC_HEADER, TOPIC_ID_HEADER,
 };
 
-/// The most bytes that the lengths and deltas of one record with seven headers take.
-const RECORD_OVERHEAD_MAX: usize = 48;
+/// The most bytes that the lengths and deltas of one record with eight headers take.
+const RECORD_OVERHEAD_MAX: usize = 50;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DeadRecord {
@@ -62,13 +63,16 @@ pub(crate) struct Origin<'a> {
 }
 
 impl Origin<'_> {
-    /// Returns the offset of the dead record, if `letter` is about a record of this share partition.
-    pub(crate) fn offset_in(&self, letter: &Record<'_>) -> Option<Offset> {
+    /// Returns the offset of the dead record, and the latest epoch that it can have. Returns `None` unless `letter` is
+    /// about a record of this share partition.
+    pub(crate) fn place_in(&self, letter: &Record<'_>) -> Option<(Offset, LeaderEpoch)> {
         let header = |name| str::from_utf8(letter.headers().find(|(key, _)| *key == name)?.1?).ok();
         let is_own = header(GROUP_HEADER)? == self.group
             && header(PARTITION_HEADER)?.parse() == Ok(self.partition)
             && header(TOPIC_ID_HEADER)?.parse() == Ok(self.topic_id.0);
-        header(OFFSET_HEADER)?.parse().ok().filter(|offset| is_own && *offset >= 0).map(Offset)
+        let offset = header(OFFSET_HEADER)?.parse().ok().filter(|offset| is_own && *offset >= 0)?;
+        let epoch = header(LEADER_EPOCH_HEADER).and_then(|epoch| epoch.parse().ok()).unwrap_or(i32::MAX);
+        Some((Offset(offset), LeaderEpoch(epoch)))
     }
 
     /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one. A repeated step
@@ -79,10 +83,11 @@ impl Origin<'_> {
         &self,
         letters: impl Iterator<Item = (&'p DeadRecord, Payload)>,
         (bytes_max, takes_all): (usize, bool),
+        epoch: LeaderEpoch,
         now_ms: i64,
     ) -> BatchBuilder {
         let (mut batch, partition) = (BatchBuilder::new(), self.partition.to_string());
-        let topic_id = self.topic_id.to_string();
+        let (topic_id, epoch) = (self.topic_id.to_string(), epoch.0.to_string());
         for (record, mut payload) in letters {
             let (offset, delivery_count) = (record.offset.0.to_string(), record.delivery_count.to_string());
             let headers = [
@@ -93,6 +98,7 @@ impl Origin<'_> {
                 (DELIVERY_COUNT_HEADER, delivery_count.as_str()),
                 (MESSAGE_HEADER, record.message()),
                 (TOPIC_ID_HEADER, topic_id.as_str()),
+                (LEADER_EPOCH_HEADER, epoch.as_str()),
             ];
             let headers_bytes: usize = headers.iter().map(|(key, value)| key.len() + value.len()).sum();
             if batch.size() + RECORD_OVERHEAD_MAX + headers_bytes + payload.size() > bytes_max {
@@ -120,7 +126,7 @@ mod tests {
         let run = DeadRun { offsets: Offset(7)..Offset(99), delivery_count: 2, cause: DeathCause::Rejected };
         let records: Vec<_> = DeadRecord::all_of(&run).collect();
         let payloads = value_bytes.iter().map(|size| Payload { key: None, value: Some(vec![0; *size].into()) });
-        ORIGIN.batch(records.iter().zip(payloads), (bytes_max, false), 1_000).build().unwrap()
+        ORIGIN.batch(records.iter().zip(payloads), (bytes_max, false), LeaderEpoch(4), 1_000).build().unwrap()
     }
 
     fn value_sizes(batch: &[u8]) -> Vec<Option<usize>> {
@@ -143,6 +149,7 @@ mod tests {
                 "__dlq.errors.delivery.count=2",
                 "__dlq.errors.message=Offset rejected by client.",
                 &format!("__dlq.highwater.topic.id={}", ORIGIN.topic_id),
+                "__dlq.highwater.leader.epoch=4",
             ]
         );
     }

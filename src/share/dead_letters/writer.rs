@@ -110,7 +110,8 @@ impl DeadLetterWriter {
             false => vec![Payload::default(); records.len()],
         };
         let origin = Origin { group, topic: &source.topic, topic_id: source.id.topic, partition: source.id.partition };
-        let batch = origin.batch(records.iter().zip(payloads), (batch_bytes_max, repeated.is_some()), clock::wall_ms());
+        let limit = (batch_bytes_max, repeated.is_some());
+        let batch = origin.batch(records.iter().zip(payloads), limit, share.leader_epoch, clock::wall_ms());
         records.truncate(batch.len());
         // Kafka chooses the same partition.
         let count = i32::try_from(topic.partitions.len().max(1)).unwrap_or(i32::MAX);

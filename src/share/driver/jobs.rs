@@ -1,8 +1,8 @@
 //! The driver's tasks for records that fail or wait: dead letters, redrives, back-offs and keys.
 
-use super::{Driver, TICK, UntilClosed};
+use super::{Driver, QUICK_ATTEMPTS, TICK, UntilClosed};
 use crate::dead_letters::writer::{Outcome, WriteError};
-use crate::lookup::{for_each_record, timestamp_at};
+use crate::lookup::{for_each_head, timestamp_at};
 use crate::partition::SharePartition;
 use crate::redrive::StepError;
 use crate::runs::State;
@@ -18,6 +18,8 @@ use tokio::time::{sleep, timeout};
 
 /// The pauses after failed writes of dead letters, and after failed steps of a redrive.
 const FAILURE_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
+const LOCKED_RECORD_GONE: &str = "a locked record was deleted, so its key is unknown until its lock ends; to end that \
+                                  lock sooner, lower the group's share.record.lock.duration.ms for a moment";
 
 impl Driver {
     pub(super) async fn write_dead_letters(&self, share: &SharePartition) -> UntilClosed {
@@ -86,6 +88,8 @@ impl Driver {
                 Some((token, Vec::from_iter(state.machine.runs().iter().map(|run| run.offsets.clone()))))
             });
             let Some((token, unfinished)) = unread else {
+                attempts = 0;
+                share.update(|state| state.key_problem = None);
                 share.wants_keys.notified().await;
                 continue;
             };
@@ -94,23 +98,25 @@ impl Driver {
             let read = self.blocking(move || {
                 let (mut keys, mut gone) = (Vec::new(), Vec::new());
                 let offsets = unfinished.iter().flat_map(|run| run.start.0..run.end.0);
-                for_each_record(&source, offsets.map(Offset), |offset, record| {
-                    match record {
-                        Some(record) => keys.extend(record.key.map(|key| (offset, KeyHash::of(key)))),
-                        None => gone.push(offset),
-                    }
-                    true
+                for_each_head(&source, offsets.map(Offset), |offset, record| match record {
+                    Some(record) => keys.extend(record.key.map(|key| (offset, KeyHash::of(key)))),
+                    None => gone.push(offset),
                 })
                 .map(|()| (keys, gone))
             });
             match read.await {
                 Ok((keys, gone)) => {
                     while !share.update(|state| state.machine.set_keys(token, &keys, &gone)) {
+                        share.update(|state| state.key_problem = Some(LOCKED_RECORD_GONE.to_string()));
                         sleep(TICK).await;
                     }
                     share.update(|state| state.wake_one());
                 }
-                Err(error) => self.pause(share, &mut attempts, "read the keys of its records", error).await,
+                Err(error) => {
+                    let problem = (attempts >= QUICK_ATTEMPTS).then(|| format!("the keys cannot be read: {error}"));
+                    share.update(|state| state.key_problem = problem);
+                    self.pause(share, &mut attempts, "read the keys of its records", error).await;
+                }
             }
         }
     }
@@ -139,7 +145,10 @@ impl Driver {
                 }
                 let deferred = first(counts.deferred, |state| matches!(state, State::Deferred { .. }));
                 let blocked = first(counts.blocked, |state| *state == State::Blocked);
-                ([deferred, blocked], blocked.and_then(|_| machine.blocker()))
+                (
+                    [deferred, blocked],
+                    blocked.and_then(|_| machine.blocker(|id| self.is_member(share, id), clock::now())),
+                )
             });
             if oldest != known {
                 let source = share.source.clone();

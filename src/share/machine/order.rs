@@ -40,6 +40,20 @@ impl Machine {
         }
     }
 
+    /// Limits *orphaned* locks to the group's present lock duration. A former leader gave such a lock, or its member
+    /// has left the group, so no acknowledgement will end it. An operator can thus free keys that would wait for hours.
+    pub(crate) fn shorten_orphaned_locks(&mut self, is_member: impl Fn(&str) -> bool, rules: &Rules, now: Instant) {
+        let too_long = self.runs.held().filter(|run| run.locked_until() > Some(now + rules.lock_duration));
+        for run in Vec::from_iter(too_long.cloned()) {
+            if let State::Acquired { member, .. } = run.state.clone()
+                && !is_member(&member)
+            {
+                self.runs.take(run.offsets.clone(), |_| true);
+                self.lock(run, member, rules, now);
+            }
+        }
+    }
+
     /// Returns a token for [`Machine::set_keys`], if the keys of the unfinished records have to be read.
     pub(crate) fn unread_keys(&self) -> Option<u64> {
         if let Order::Unread(token) = self.order { Some(token) } else { None }
@@ -54,17 +68,18 @@ impl Machine {
         if gone.iter().any(|offset| self.runs.at(*offset).and_then(Run::locked_until).is_some()) {
             return false;
         }
-        // After a redrive, the record that has a key's turn need not be its oldest.
-        let (mut lines, mut available) = (KeyLines::default(), Vec::new());
+        // A record that was delivered keeps its key's turn, although a redrive may have revived an older one.
+        let (mut lines, mut failed, mut new) = (KeyLines::default(), Vec::new(), Vec::new());
         for &(offset, key) in keys {
-            match self.runs.at(offset).map(Run::is_available) {
-                Some(true) => available.push((offset, key)),
-                Some(false) => lines.add_head(offset, key),
+            match self.runs.at(offset) {
+                Some(run) if !run.is_waiting() => lines.add_head(offset, key),
+                Some(run) if run.delivery_count > 0 => failed.push((offset, key)),
+                Some(_) => new.push((offset, key)),
                 None => {}
             }
         }
         self.order = Order::Known(lines);
-        available.into_iter().for_each(|(offset, key)| self.join_line(offset, key));
+        failed.into_iter().chain(new).for_each(|(offset, key)| self.join_line(offset, key));
         true
     }
 
@@ -91,7 +106,7 @@ impl Machine {
         Some(acquired)
     }
 
-    pub(crate) fn blocker(&self) -> Option<Blocker> {
+    pub(crate) fn blocker(&self, is_member: impl Fn(&str) -> bool, now: Instant) -> Option<Blocker> {
         let Order::Known(lines) = &self.order else { return None };
         let (offset, blocked) = lines.longest()?;
         let run = self.runs.at(offset)?;
@@ -101,10 +116,14 @@ impl Machine {
             State::Deferred { .. } => "deferred",
             State::Archiving(_) => "dead",
         };
-        Some(Blocker { offset, state, delivery_count: run.delivery_count, blocked: blocked.into() })
+        let orphaned_for = match &run.state {
+            State::Acquired { member, until } if !is_member(member) => Some(until.saturating_duration_since(now)),
+            _ => None,
+        };
+        Some(Blocker { offset, state, delivery_count: run.delivery_count, blocked: blocked.into(), orphaned_for })
     }
 
-    /// Puts an available record into the line of its key.
+    /// Puts a waiting record into the line of its key.
     pub(super) fn join_line(&mut self, offset: Offset, key: KeyHash) {
         let Order::Known(lines) = &mut self.order else { return };
         if lines.block(offset, key) {

@@ -5,8 +5,8 @@ use highwater_client::consumer::ReceivedRecord;
 use highwater_client::producer::RecordToSend;
 use highwater_metadata::topic_names::check_name;
 use highwater_wire::dead_letters::{
-    GROUP_HEADER, OFFSET_HEADER, PARTITION_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER, TOPIC_HEADER,
-    TOPIC_ID_HEADER,
+    GROUP_HEADER, LEADER_EPOCH_HEADER, OFFSET_HEADER, PARTITION_HEADER, REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER,
+    TOPIC_HEADER, TOPIC_ID_HEADER,
 };
 use std::fmt;
 
@@ -28,6 +28,7 @@ impl fmt::Display for SourcePlace {
 
 pub(crate) struct Letter<'a> {
     pub source: SourcePlace,
+    leader_epoch: Option<i32>,
     group: &'a str,
     record: &'a ReceivedRecord,
 }
@@ -55,7 +56,14 @@ impl<'a> Letter<'a> {
             partition: header(PARTITION_HEADER)?.parse().ok()?,
             offset: header(OFFSET_HEADER)?.parse().ok().filter(|offset| *offset >= 0)?,
         };
-        (header(GROUP_HEADER)? == group).then_some(Letter { source, group, record })
+        let leader_epoch = header(LEADER_EPOCH_HEADER).and_then(|epoch| epoch.parse().ok());
+        (header(GROUP_HEADER)? == group).then_some(Letter { source, leader_epoch, group, record })
+    }
+
+    /// Whether the topic got this record after the letter was written, so that it has lost the dead one.
+    pub(crate) fn is_older_than(&self, found: &ReceivedRecord, topic_id: &str) -> bool {
+        self.source.topic_id.as_deref() == Some(topic_id)
+            && self.leader_epoch.is_some_and(|epoch| epoch < found.leader_epoch)
     }
 
     /// Prefers the original, because a letter's copy has no headers. Returns `None` if nothing is left to send.

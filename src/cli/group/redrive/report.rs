@@ -139,7 +139,7 @@ impl Report {
         let skipped = [
             (self.missing, "letters whose record or topic is gone"),
             (self.refused, "letters that were refused"),
-            (self.revived, "letters that a job with --revive has used; --include-revived sends them"),
+            (self.revived, "letters that a job with --revive has used or passed; --include-revived sends them"),
             (self.duplicates, "letters that repeat an earlier one"),
             (self.foreign, "records that are no letters of this group"),
         ];

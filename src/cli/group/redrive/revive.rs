@@ -23,6 +23,7 @@ use highwater_proto::metadata::{LetterRange, PartitionRedrive, RedriveJob, Redri
 use highwater_text::amounts::{ago, thousands};
 use highwater_text::quoting::operand;
 use highwater_text::words::counted;
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +49,8 @@ struct Found {
     revivable: BTreeMap<TopicPartition, Vec<LetterRange>>,
     count: u64,
     untrusted: u64,
+    /// Letters before the last one that a job has used.
+    passed: u64,
     /// For each partition of letters: the offset before which a finished job leaves no letter of the group.
     settled: BTreeMap<usize, i64>,
     has_unread: bool,
@@ -119,7 +122,8 @@ impl Revive {
                 next = fetched.next.min(end);
                 for record in fetched.records.iter().filter(|record| record.offset < end) {
                     match Letter::of(record, &self.group).map(|letter| status.use_of(&letter, record, place)) {
-                        None | Some(Use::Used) => {}
+                        None => {}
+                        Some(Use::Used) => found.passed += 1,
                         Some(Use::Revivable(_)) if found.count == self.records_max => {
                             (found.has_unread, next) = (true, record.offset);
                             break;
@@ -144,7 +148,8 @@ impl Revive {
         if self.format == Format::Json {
             return output::json(&json!({
                 "group": group, "dead_letter_topic": topic, "executed": self.is_executed, "letters": found.count,
-                "untrusted": found.untrusted, "complete": !found.has_unread, "job": job.map(json::of),
+                "untrusted": found.untrusted, "passed": found.passed, "complete": !found.has_unread,
+                "job": job.map(json::of),
             }));
         }
         let mut lines = match job {
@@ -159,8 +164,19 @@ impl Revive {
                 counted(found.untrusted, "letter")
             ));
         }
+        if found.passed > 0 {
+            lines.push(format!(
+                "left {} that an earlier job has used or passed; to send them as new records, reset the offsets of \
+                 group {REDRIVE_GROUP_PREFIX}{group}, and use --include-revived in place of --revive",
+                counted(found.passed, "letter")
+            ));
+        }
         lines.extend(found.has_unread.then(|| format!("{topic} has further letters that this run did not get to")));
         if !self.is_executed && found.count > 0 {
+            lines.push(
+                "this counts letters; if a record is deleted, all consumers of its topic get the letter's copy, if any"
+                    .to_string(),
+            );
             lines.push("nothing was changed; --execute revives these records".to_string());
         }
         lines.into_iter().try_for_each(output::line)

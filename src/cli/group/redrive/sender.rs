@@ -149,7 +149,8 @@ impl Sender {
         }
         let dead_letter_topic = self.report.dead_letter_topic.clone();
         let name = || format!("letter {} of {dead_letter_topic}-{partition}, for {}", record.offset, letter.source);
-        match self.choose(&letter).await.with_context(|| format!("cannot send {}", name()))? {
+        let mut is_offset_reused = false;
+        match self.choose(&letter, &mut is_offset_reused).await.with_context(|| format!("cannot send {}", name()))? {
             Choice::Missing => self.report.missing += 1,
             Choice::Refused(refusal) if self.rules.skips_refused => {
                 self.report.refused += 1;
@@ -175,11 +176,14 @@ impl Sender {
                 open.records += 1;
             }
         }
-        self.seen.insert(letter.source);
+        // A later letter may be about the record that has the offset now.
+        if !is_offset_reused {
+            self.seen.insert(letter.source);
+        }
         Ok(true)
     }
 
-    async fn choose(&mut self, letter: &Letter<'_>) -> anyhow::Result<Choice> {
+    async fn choose(&mut self, letter: &Letter<'_>, is_offset_reused: &mut bool) -> anyhow::Result<Choice> {
         let SourcePlace { topic: name, topic_id, partition, offset } = &letter.source;
         let is_trusted = self.rules.trusted.contains(name);
         let is_read = is_trusted || self.rules.read.contains(name);
@@ -208,7 +212,13 @@ impl Sender {
         let original = match &source {
             Some(source) => {
                 let originals = self.sources.entry((name.clone(), *partition));
-                originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await?
+                match originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await? {
+                    Original::Found(found) if letter.is_older_than(found, &source.id) => {
+                        *is_offset_reused = true;
+                        Original::Deleted
+                    }
+                    original => original,
+                }
             }
             None => Original::Deleted,
         };
