@@ -126,8 +126,11 @@ impl LocalNode {
             .min();
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
-        let mut held: Vec<_> =
-            queues.iter().filter(|led| led.is_stalled || led.deferred + led.blocked > 0).cloned().collect();
+        let mut held: Vec<_> = queues
+            .iter()
+            .filter(|led| led.is_stalled || led.redrive_problem.is_some() || led.deferred + led.blocked > 0)
+            .cloned()
+            .collect();
         held.sort_by_key(|led| Reverse((led.is_stalled, led.blocked, led.deferred)));
         let schedules = self.shares.get().map(|shares| shares.schedules().statistics()).unwrap_or_default();
         let troubled =

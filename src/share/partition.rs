@@ -264,6 +264,7 @@ impl SharePartition {
         let new = (state.readable_end - state.machine.end()).max(0);
         let retrying = state.machine.runs().available_from(start).filter(|run| run.delivery_count > 0);
         let retrying: i64 = retrying.map(|run| run.records()).sum();
+        let waiting_redrive = state.machine.extras().redrive.as_ref().filter(|it| !it.problem.is_empty());
         Some(ShareStatistics {
             group: self.group.clone(),
             partition: self.source.id,
@@ -285,6 +286,7 @@ impl SharePartition {
             dead: state.counts.dead,
             waiting_fetches: state.waiters.len() as u64,
             dead_letter_error: state.dead_letter_error.clone(),
+            redrive_problem: waiting_redrive.map(|it| it.problem.clone()),
         })
     }
 

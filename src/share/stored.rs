@@ -59,7 +59,9 @@ impl StoredState {
             }
             push(&mut runs, next..end, (RunState::Acknowledged, 0, 0));
         }
-        StoredState { start, patch: Patch { ranges, runs }, extras: machine.extras().clone() }
+        let read_end = if machine.unfinished().blocked > 0 { machine.end().0 } else { 0 };
+        let extras = ShareExtras { read_end, ..machine.extras().clone() };
+        StoredState { start, patch: Patch { ranges, runs }, extras }
     }
 
     /// Makes the machine of a whole state.
@@ -91,7 +93,12 @@ impl StoredState {
             };
             runs.insert(Run { offsets, state, delivery_count });
         }
-        let mut machine = Machine::new(runs, next, self.extras, seed);
+        // With these, a new leader counts the blocked records before any fetch.
+        let end = if rules.is_ordered { next.max(Offset(self.extras.read_end)) } else { next };
+        if next < end {
+            runs.insert(Run { offsets: next..end, state: State::Available, delivery_count: 0 });
+        }
+        let mut machine = Machine::new(runs, end, self.extras, seed);
         machine.set_ordered(rules.is_ordered);
         machine
     }

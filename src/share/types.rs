@@ -142,6 +142,7 @@ pub struct ShareStatistics {
     pub dead: u64,
     pub waiting_fetches: u64,
     pub dead_letter_error: Option<String>,
+    pub redrive_problem: Option<String>,
 }
 
 /// The records that have been deferred or blocked for longest. It is up to a second old.

@@ -249,7 +249,7 @@ metrics! {
 
     ["share groups"]
     SHARE_WAITING = gauge("highwater_share_waiting_records", "records",
-        "Records that a member could acquire now. Reported only while the group has members.").of(SHARE_PARTITION);
+        "Records that wait for a member to fetch them. Reported only while the group has members.").of(SHARE_PARTITION);
     SHARE_LOCKED = gauge("highwater_share_locked_records", "records",
         "Records that members have acquired and still hold.").of(SHARE_PARTITION);
     SHARE_DEFERRED = gauge("highwater_share_deferred_records", "records",

@@ -188,10 +188,8 @@ fn a_lock_without_a_worker_is_shown_and_can_be_shortened() {
     let cluster = start_cluster("order-orphan", 1, &[]);
     let queue = Queue::create(&cluster, "jobs");
     queue.configure("highwater.share.order=key");
-    run(&cluster, "printf 'a:1\\na:2\\nb:1\\n' | highwater produce jobs -k :");
-    let mut first = Member::join(&queue, "first");
-    assert_eq!(first.take_all(2), [(0, 1), (2, 1)]);
-    first.settle(2..3, ACCEPT);
+    run(&cluster, "printf 'a:1\\na:2\\n' | highwater produce jobs -k :");
+    assert_eq!(Member::join(&queue, "first").take(10), [(0, 1)]);
     // No member fetches from the new leaders.
     cluster.kill_and_start_all();
     wait_for_finding(&cluster, "without a worker");

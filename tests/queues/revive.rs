@@ -84,6 +84,7 @@ fn a_letter_whose_record_was_compacted_away_stops_the_job_and_stays_unused() {
     wait_described(&cluster, "workers", "the job waits", |group| {
         group["redrive"]["problem"].as_str().is_some_and(|problem| problem.contains("may be outdated"))
     });
+    wait_for_finding(&cluster, "may be outdated");
     run(&cluster, "highwater group redrive workers --cancel; highwater topic create other");
     assert!(!command.wait().expect("the command ends").success());
     assert_eq!(json_of(&cluster, "group redrive workers --to other --execute")["sent"], 1);

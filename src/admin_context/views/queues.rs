@@ -45,6 +45,7 @@ pub fn queue(led: ShareStatistics) -> LedQueue {
         partition,
         counts: Some(counts),
         dead_letter_error: led.dead_letter_error,
+        redrive_problem: led.redrive_problem,
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn queues(facts: &Facts) -> Vec<Finding> {
             Finding::new(Warning, format!("A key of the share group '{group}' is locked for {left} without a worker."))
                 .mend("Once its job no longer runs, lower the group's share.record.lock.duration.ms for a moment.")
         } else if deferred > 0 || is_failing(worst) {
-            Finding::new(Note, format!("Jobs of the share group '{group}' have failed, and hold records back."))
+            Finding::new(Note, format!("Jobs of the share group '{group}' have failed, and are not finished yet."))
                 .mend("Look at the workers' logs. A record that keeps failing dies at share.delivery.count.limit.")
         } else {
             return None;
@@ -66,7 +66,17 @@ pub(crate) fn queues(facts: &Facts) -> Vec<Finding> {
         let reason = worst.key_problem.as_ref().map_or(waiting, |problem| format!("The reason: {problem}."));
         Some(finding.because(reason).run(format!("highwater group describe {}", operand(group))))
     };
-    by_group.into_iter().filter_map(finding).collect()
+    let redrives =
+        Vec::from_iter(by_group.values().filter_map(|held| held.iter().find_map(|it| waiting_redrive(it.0))));
+    by_group.into_iter().filter_map(finding).chain(redrives).collect()
+}
+
+fn waiting_redrive(led: &LedQueue) -> Option<Finding> {
+    let problem = led.redrive_problem.as_ref()?;
+    let finding = Finding::new(Note, format!("The redrive of the share group '{}' waits.", led.group))
+        .because(format!("The reason: {problem}."))
+        .mend("Remove that cause, or end the redrive with --cancel.");
+    Some(finding.run(format!("highwater group redrive {} --status", operand(&led.group))))
 }
 
 fn has_failed(blocker: &BlockingRecord) -> bool {

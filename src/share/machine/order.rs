@@ -96,6 +96,7 @@ impl Machine {
             && lines.block(offsets.start, key)
         {
             self.end = offsets.end;
+            self.raise_version();
             self.runs.insert(Run { offsets, state: State::Blocked, delivery_count: 0 });
             return None;
         }
