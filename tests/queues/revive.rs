@@ -92,8 +92,8 @@ fn a_letter_whose_record_was_compacted_away_stops_the_job_and_stays_unused() {
 
 #[test]
 fn a_job_outlives_its_command_and_its_nodes_and_can_be_cancelled() {
-    let cluster = with_dead_records("revive-job", 3, "", 1_500);
-    configure(&cluster, "workers", "highwater.share.deferred.max=600");
+    // The limit is set first, because a leader without fetches follows a changed config only within a second.
+    let cluster = with_dead_records("revive-job", 3, "highwater.share.deferred.max=600", 1_500);
     let wait_for_revived = |count: u64| {
         wait_described(&cluster, "workers", "the job waits for the workers", |group| {
             group["redrive"]["revived"] == count && group["redrive"]["problem"].is_string()
