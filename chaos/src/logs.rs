@@ -14,6 +14,8 @@ const LAST_DELTA_AT: usize = 23;
 const PRODUCER_ID_AT: usize = 43;
 const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
+/// The first two bytes of the producer ids under which brokers write dead letters and due records.
+const TRANSFER_PREFIX: i64 = 0x4857;
 
 /// One batch within a segment's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,9 +139,12 @@ pub fn broken_sequences(partition: &Path) -> anyhow::Result<Vec<String>> {
         if producer < 0 || rows::is_marker(&bytes) {
             continue;
         }
-        let next = sequence.wrapping_add(i32::try_from(batch.end - batch.base)?);
+        // The sequence of a transfer numbers its batches, and a new leader skips ahead.
+        let is_transfer = producer >> 48 == TRANSFER_PREFIX;
+        let next = sequence.wrapping_add(if is_transfer { 1 } else { i32::try_from(batch.end - batch.base)? });
+        let follows = |expected: i32| sequence == expected || (is_transfer && sequence > expected);
         if let Some((last_epoch, expected, offset)) = producers.get(&producer)
-            && (epoch < *last_epoch || (epoch == *last_epoch && sequence != *expected))
+            && (epoch < *last_epoch || (epoch == *last_epoch && !follows(*expected)))
         {
             found.push(format!(
                 "producer {producer} epoch {epoch} has sequence {sequence} at offset {}, after epoch {last_epoch} up to \
@@ -249,6 +254,15 @@ mod tests {
         assert_eq!(broken("twice", &[first(), of_producer(3, 3, 0, 0)]), 1);
         assert_eq!(broken("missing", &[first(), of_producer(3, 3, 0, 4)]), 1);
         assert_eq!(broken("old", &[of_producer(0, 3, 1, 0), of_producer(3, 3, 0, 3)]), 1);
+
+        let step = |base, sequence| {
+            let mut bytes = of_producer(base, 3, 0, sequence);
+            bytes[PRODUCER_ID_AT..PRODUCER_ID_AT + 8].copy_from_slice(&(TRANSFER_PREFIX << 48).to_be_bytes());
+            bytes
+        };
+        assert_eq!(broken("steps", &[step(0, 0), step(3, 1), step(6, 900)]), 0);
+        assert_eq!(broken("step-twice", &[step(0, 7), step(3, 7)]), 1);
+        assert_eq!(broken("old-step", &[step(0, 7), step(3, 6)]), 1);
     }
 
     #[test]
