@@ -4,9 +4,14 @@
 #
 # Grafana is at http://localhost:3000 and Prometheus at http://localhost:9090. Neither asks for a login, so they are
 # published like the admin ports.
-version: "3.8"
 
 services:
+  # Compose 1.29 takes the services of merged files in any order, and would look for the image before it is built.
+  highwater-2:
+    depends_on: [highwater-1]
+  highwater-3:
+    depends_on: [highwater-1]
+
   prometheus:
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
     restart: unless-stopped
@@ -33,6 +38,7 @@ services:
 
   load:
     image: highwater:${HIGHWATER_TAG:-latest}
+    pull_policy: never
     restart: unless-stopped
     init: true
     depends_on: [highwater-1, highwater-2, highwater-3]

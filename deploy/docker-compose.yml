@@ -6,21 +6,17 @@
 # no login, so they are published on loopback only; ADMIN_IP=0.0.0.0 opens them to the network.
 #
 # From the host: Kafka at localhost:19092,localhost:29092,localhost:39092.
-# From other containers on the network: highwater-1:9092,highwater-2:9092,highwater-3:9092.
+# From other containers on the network deploy_highwater: highwater-1:9092,highwater-2:9092,highwater-3:9092.
 # The schema registry is at http://localhost:18081 (18082, 18083), and for containers at http://highwater-1:8081.
 # Nodes find each other by name each time they connect, so addresses may change at every restart.
 #
 # Linux also gives ports above 32767 to outgoing connections. If node 3 fails with "address already in use", try again
 # after a minute, or choose lower ports with the variables NODE_3_KAFKA_PORT and NODE_3_ADMIN_PORT.
-version: "3.8"
 
 x-node: &node
   image: highwater:${HIGHWATER_TAG:-latest}
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
-    args:
-      BINARY_STAGE: ${BINARY_STAGE:-build}
+  # No registry has this image.
+  pull_policy: never
   restart: unless-stopped
   # A clean stop hands over every leader first.
   stop_grace_period: 30s
@@ -43,6 +39,12 @@ x-environment: &environment
 services:
   highwater-1:
     <<: *node
+    # Builds the image for all nodes. Several builds of one tag can fail with "image already exists".
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      args:
+        BINARY_STAGE: ${BINARY_STAGE:-build}
     hostname: highwater-1
     environment:
       <<: *environment
