@@ -1,4 +1,4 @@
-//! Highwater on a laptop: the README's way in from the wheel, and a cluster inside the tests of four languages.
+//! Highwater on a laptop: the manual's way in from the wheel, and a cluster inside the tests of four languages.
 //!
 //! The script `run` beside this file does the work, so that it also runs without cargo.
 
@@ -15,7 +15,7 @@ fn check(what: &str, more: &[&str]) {
 fn a_newcomer_gets_from_the_wheel_to_a_killed_node_and_back() {
     if have("python3", &["-c", "import ensurepip"]) {
         let ports = Ports::reserve();
-        check("readme", &[&ports.first.to_string()]);
+        check("wheel", &[&ports.first.to_string()]);
     }
 }
 

@@ -64,6 +64,26 @@ def test_parallel_workers_get_their_own_clusters_and_failures_show_the_logs(pyte
     assert all(" INFO " in result.outlines[start + 1] for start in starts)
 
 
+def test_pytest_6_runs_unrelated_tests_and_the_fixture(pytester, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", os.environ["OLD_PYTEST_PATH"])
+    pytester.makepyfile("""
+        import pytest
+
+        def test_unrelated():
+            assert pytest.__version__.startswith("6.")
+
+        def test_unrelated_fails():
+            assert False
+
+        @pytest.mark.highwater(nodes=1)
+        def test_fails(highwater_cluster):
+            assert False
+    """)
+    result = pytester.runpytest_subprocess(timeout=180)
+    result.assert_outcomes(passed=1, failed=2)
+    assert result.outlines.count("--- node 1, the end of its log") == 1
+
+
 @pytest.mark.parametrize("kill", [os.kill, os.killpg])
 def test_nothing_stays_after_sigkill_to_pytest(pytester, kill):
     pytester.makepyfile("""

@@ -1,4 +1,7 @@
-"""The fixture `highwater_cluster` and the marker `highwater`. They need pytest 7 or later."""
+"""The fixture `highwater_cluster` and the marker `highwater`.
+
+pytest loads this module in every run of the environment, so it must not use newer APIs such as the stash of pytest 7.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ import pytest
 
 from .cluster import Cluster
 
-_CLUSTER = pytest.StashKey[Cluster]()
+_CLUSTER_ATTRIBUTE = "_highwater_cluster"
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -25,7 +28,7 @@ def highwater_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """A new Highwater cluster for this test. It has three nodes, unless the marker `highwater` says otherwise."""
     marker = request.node.get_closest_marker("highwater")
     with Cluster(*marker.args, **marker.kwargs) if marker else Cluster() as cluster:
-        request.node.stash[_CLUSTER] = cluster
+        setattr(request.node, _CLUSTER_ATTRIBUTE, cluster)
         yield cluster
 
 
@@ -35,6 +38,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     report = (yield).get_result()
     if report.failed and report.when != "teardown":
         # If another fixture fails, ours may be missing from the test's arguments.
-        values = [item.stash.get(_CLUSTER, None), *getattr(item, "funcargs", {}).values()]
+        values = [getattr(item, _CLUSTER_ATTRIBUTE, None), *getattr(item, "funcargs", {}).values()]
         for cluster in dict.fromkeys(value for value in values if isinstance(value, Cluster)):
             report.sections.append((f"Highwater at {cluster.bootstrap}", cluster.logs()))
