@@ -199,7 +199,7 @@ fn the_quick_start_of_the_readme_works_as_it_stands() {
     let demo = reader.start(&find("runs: quick start").replace("cargo run --", "highwater"));
     demo.wait_for("the demo consumes records", |output| busy_seconds(output) > 0);
 
-    let second = reader.start(find("runs: kill a node"));
+    let second = reader.start(&["PATH=/nowhere\n", find("runs: find the program"), find("runs: kill a node")].concat());
     second.wait_for("the elections are shown with their reason", |output| {
         output.lines().any(|line| line.contains("elected: 2 → ") && line.contains("leader fenced"))
     });

@@ -11,7 +11,11 @@ fn the_commands_of_the_tutorial_work_as_they_stand() {
     let reader = Reader::new(3, serde_json::json!({ "broker.session.timeout.ms": LONG_SESSION_MS }));
     let mut page = Page(blocks(include_str!("../../docs/start/tutorial.md")).into_iter().peekable());
 
-    let started = reader.run(&page.step("start").commands);
+    // A reader who comes from the README has a stopped cluster, and may have created the topic that `dev` suggests.
+    reader.run("highwater dev --detach; highwater topic create orders; highwater dev stop");
+    // A fresh cluster keeps only the port of the old one.
+    let start = page.step("start").commands;
+    let started = reader.run(&format!("{} --set broker.session.timeout.ms={LONG_SESSION_MS}", start.trim_end()));
     assert!(started.contains("Console: http://127.0.0.1:"), "{started}");
     page.step("write").run_and_compare(&reader);
     page.step("read").run_and_compare(&reader);
