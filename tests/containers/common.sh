@@ -12,11 +12,17 @@ export PATH=$PATH:/usr/sbin DOCKER_BUILDKIT=1 COMPOSE_DOCKER_CLI_BUILD=1 BINARY_
 export HIGHWATER_TAG=test COMPOSE_PROJECT_NAME=highwater-test
 # An outgoing connection could take the default ports of node 3 whenever that node is down.
 export NODE_3_KAFKA_PORT=19192 NODE_3_ADMIN_PORT=19194
-# Another docker client may stand earlier on the PATH, and lack BuildKit.
 mkdir "$work/bin"
-ln -s /usr/bin/docker "$highwater" "$work/bin"
+ln -s "$highwater" "$work/bin"
+# The manual tells users of Compose 1.29 to type `docker-compose`. Another docker client may stand earlier on the PATH,
+# and lack BuildKit.
+install /dev/stdin "$work/bin/docker" <<'END'
+#!/bin/bash
+if [ "$1" = compose ]; then exec docker-compose "${@:2}"; fi
+exec /usr/bin/docker "$@"
+END
 PATH=$work/bin:$PATH
-engine=
+engine='' borrowed_tag=''
 
 # Removes the containers, networks and volumes that have the project's name in theirs.
 remove_all() {
@@ -34,6 +40,7 @@ finish() {
     done >&2
   fi
   remove_all
+  if [ -n "$borrowed_tag" ]; then docker rmi "$borrowed_tag" >/dev/null; fi
   if [ -n "$engine" ]; then kill "$engine" && wait "$engine"; fi
   if [ -e "$work/binfmt/highwater-test" ]; then echo -1 >"$work/binfmt/highwater-test"; fi
   if mountpoint -q "$work/binfmt"; then umount "$work/binfmt"; fi
@@ -74,22 +81,34 @@ block() { # PAGE NAME
 # Runs a block on this machine, with the test's names for the image and the container, and with free ports.
 run_block() { # PAGE NAME
   local commands
-  commands=$(block "$@" | sed -E 's/docker compose/docker-compose/; s/highwater:latest/highwater:test/
+  commands=$(block "$@" | sed -E 's/highwater:latest/highwater:test/
     s/docker build/& --quiet --build-arg BINARY_STAGE=prebuilt/; s/my-broker/highwater-test-broker/g
     s/-p 127.0.0.1:[0-9]+:/-p 127.0.0.1::/g')
   (cd "$work/context" && bash -euo pipefail -c "$commands")
 }
 
+# Checks these paths of the work tree out into $work/context, with the line ends of Git for Windows and a strict umask.
+clone() ( # PATH…
+  export GIT_DIR=$work/git GIT_WORK_TREE=$root GIT_INDEX_FILE=$work/git/index
+  cd "$root"
+  git init -q
+  git add -- "$@"
+  umask 077
+  git -c core.autocrlf=true checkout-index --all --prefix="$work/context/"
+)
+
 # The image is built from a copy, so that a debug binary never lies where a release is expected.
-copy_context() {
+copy_context() (
+  clone deploy .dockerignore LICENSE
+  umask 077
   mkdir -p "$work/context/target/release"
-  cp -r "$root/deploy" "$root/.dockerignore" "$root/LICENSE" "$work/context"
-  "$root/deploy/package/licenses.py" "$(uname -m)" >"$work/context/target/release/THIRD-PARTY-LICENSES"
+  touch "$work/context/target/release/THIRD-PARTY-LICENSES"
   strip -o "$work/context/target/release/highwater" "$highwater"
-}
+)
 
 build_image() {
   copy_context
+  "$root/deploy/package/licenses.py" "$(uname -m)" >"$work/context/target/release/THIRD-PARTY-LICENSES"
   run_block install.md 'build the image' >/dev/null
 }
 

@@ -1,16 +1,15 @@
 //! Runs the scripts of this directory, which test the image and the packages in containers.
 
-use crate::support::{HIGHWATER, have, in_ci, run};
+use crate::support::{HIGHWATER, have, run, skip};
+use std::path::Path;
 
 /// Runs a script if Docker and these further tools are there.
 fn run_script(name: &str, tools: &[(&str, &str)]) {
-    let is_root = run("id", &["-u"]).stdout().trim() == "0";
-    assert!(is_root || !in_ci(), "the tests of containers need root in CI");
-    if !is_root {
-        eprintln!("\n*** SKIPPED: {name} starts a docker engine and needs root ***\n");
+    if run("id", &["-u"]).stdout().trim() != "0" {
+        skip("the tests of containers start a Docker engine, which needs root");
         return;
     }
-    let usual = ["dockerd", "docker-compose", "debootstrap", "curl"].map(|tool| (tool, "--version"));
+    let usual = ["dockerd", "docker-compose", "debootstrap", "curl", "git"].map(|tool| (tool, "--version"));
     if !usual.iter().chain(tools).all(|(tool, argument)| have(tool, &[argument])) {
         return;
     }
@@ -19,13 +18,32 @@ fn run_script(name: &str, tools: &[(&str, &str)]) {
     eprintln!("{}", finished.assert_ok(name).stdout());
 }
 
+/// Returns the grpcurl that `.ci/tools` has installed, or else the one on the PATH.
+fn grpcurl() -> (&'static str, &'static str) {
+    let installed = concat!(env!("CARGO_TARGET_TMPDIR"), "/grpcurl/bin/grpcurl");
+    (if Path::new(installed).exists() { installed } else { "grpcurl" }, "-version")
+}
+
 #[test]
 fn the_compose_cluster_survives_docker_kill() {
-    run_script("compose.sh", &[("kcat", "-V")]);
+    run_script("compose.sh", &[("kcat", "-V"), grpcurl()]);
 }
 
 mod variants {
-    use super::run_script;
+    use super::{grpcurl, run_script};
+
+    #[test]
+    #[ignore = "slow: .ci/slow runs it"]
+    fn the_image_compiles_by_the_command_of_the_readme() {
+        run_script("compile.sh", &[grpcurl()]);
+    }
+
+    #[test]
+    #[ignore = "slow: .ci/slow runs it"]
+    fn both_builders_and_the_current_compose_start_three_nodes() {
+        let compose = concat!(env!("CARGO_TARGET_TMPDIR"), "/docker/bin/docker-compose");
+        run_script("builders.sh", &[grpcurl(), (compose, "version")]);
+    }
 
     #[test]
     #[ignore = "slow: .ci/slow runs it"]

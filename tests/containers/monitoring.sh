@@ -20,6 +20,8 @@ USER nobody
 STOPSIGNAL SIGKILL
 CMD ["sleep", "600"]
 END
+docker rmi --no-prune highwater:test >/dev/null 2>&1 || true
+run_block deploy/compose.md 'share the files'
 run_block deploy/compose.md monitoring
 until_true 90 "Prometheus scrapes three nodes" prints '"3"\]' ask query 'sum(up{job="highwater"})'
 expect '"type":"alerting"' ask rules
