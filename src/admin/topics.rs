@@ -8,6 +8,7 @@ use highwater_admin_context::views::ids;
 use highwater_admin_context::views::topics::{number, remote_bytes, summary};
 use highwater_group::topic::is_internal;
 use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::config_edit;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::{Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome};
@@ -60,6 +61,8 @@ impl Topics for TopicsService {
 
     async fn create(&self, request: Request<CreateTopicRequest>) -> Reply<CreateTopicResponse> {
         let request = request.into_inner();
+        let mut configs = BTreeMap::from_iter(request.configs);
+        config_edit::drop_defaults_above_level(&self.parts.image(), &mut configs);
         let intent = Intent::CreateTopics {
             topics: vec![TopicIntent {
                 name: request.name,
@@ -67,7 +70,7 @@ impl Topics for TopicsService {
                 replication_factor: i16::try_from(at_least_one("replication_factor", request.replication_factor)?)
                     .map_err(|_| Status::invalid_argument("replication_factor is over 32767"))?,
                 assignments: None,
-                configs: request.configs.into_iter().collect(),
+                configs,
             }],
             validate_only: request.validate_only,
         };

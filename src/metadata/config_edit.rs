@@ -5,6 +5,7 @@ use super::command::{ConfigChange, ConfigResource};
 use super::image::Image;
 use super::image::config_layers::ConfigLayers;
 use super::intent::IntentError;
+use super::needed_features;
 use highwater_config::broker::{self, BrokerConfigs};
 use highwater_config::definition::{self, ConfigError, Definition, Kind, items};
 use highwater_config::dynamic;
@@ -41,7 +42,13 @@ pub fn change(
 ) -> Result<ConfigChange, IntentError> {
     let layers = ConfigLayers::new(&image.configs, file, me);
     let own = image.configs.of(&target);
-    let mut set = BTreeMap::new();
+    // This node does not know the files of other brokers.
+    let is_for_other_brokers = match target {
+        ConfigResource::Broker(id) => id != me,
+        ConfigResource::BrokerDefault => true,
+        _ => false,
+    };
+    let (mut set, mut left_out) = (BTreeMap::new(), Vec::new());
     for edit in edits {
         // Deleting an unknown config that is not set does nothing. Tools that copy topics delete every config that
         // their source does not set, even those that this broker does not know.
@@ -67,9 +74,29 @@ pub fn change(
         if current != value {
             definition.check_kafkas_bounds(&value).map_err(invalid)?;
         }
+        // A program that sets all described values again must work before an upgrade is finalized too.
+        let is_unchanged = current == value && (!is_for_other_brokers || value == definition.default);
+        if is_unchanged && is_above_level(image, definition.name, &value) {
+            left_out.push(definition.name);
+        }
         insert_once(&mut set, definition.name, Some(value))?;
     }
+    set.retain(|name, _| !left_out.contains(&name.as_str()));
     Ok(ConfigChange { resource: target, set })
+}
+
+/// Removes the default values that the cluster's level cannot store from the configs of a new topic. A program may have
+/// copied them from the description of another topic.
+pub fn drop_defaults_above_level(image: &Image, configs: &mut BTreeMap<String, String>) {
+    configs.retain(|name, value| {
+        let Some(definition) = definition::find_known(topic::definitions(), name) else { return true };
+        let is_default = definition.normalise(value).is_ok_and(|value| value == definition.default);
+        !(is_default && is_above_level(image, name, value))
+    });
+}
+
+fn is_above_level(image: &Image, name: &str, value: &str) -> bool {
+    needed_features::of_config(name, value).is_some_and(|feature| !image.allows(feature))
 }
 
 /// Lists the configs that a resource may have.

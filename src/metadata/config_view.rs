@@ -53,6 +53,8 @@ pub struct DescribedConfig {
     pub synonyms: Vec<SourcedValue>,
     pub kind: Kind,
     pub doc: &'static str,
+    /// The config has no value. Only configs of brokers can lack one, as in Kafka.
+    is_unset: bool,
 }
 
 /// Lists the configs of a resource as `node` sees them. Returns `None` for a topic that does not exist, and for another
@@ -97,11 +99,11 @@ fn of_broker(layers: &ConfigLayers<'_>, facts: &[(&'static str, String)], replic
             values[0].1 = replicas.to_string();
         }
         let read_only = !definition.change.is_dynamic() || definition.change.is_only_for_all_brokers();
-        DescribedConfig::new(
-            definition,
-            with_min_isr(name, values, |value, _| min_isr(Some(value), replicas)),
-            read_only,
-        )
+        let values = with_min_isr(name, values, |value, _| min_isr(Some(value), replicas));
+        let shown = DescribedConfig::new(definition, values, read_only);
+        let is_list = matches!(shown.kind, Kind::List | Kind::ListOf(_) | Kind::Replicas | Kind::AddressCounts);
+        let is_stored = matches!(shown.source, Source::Broker | Source::AllBrokers);
+        DescribedConfig { is_unset: shown.value.is_empty() && !is_list && !is_stored, ..shown }
     };
     broker::definitions().iter().map(shown).collect()
 }
@@ -199,13 +201,13 @@ impl DescribedConfig {
             synonyms,
             kind: definition.kind,
             doc: definition.doc,
+            is_unset: false,
         }
     }
 
-    /// Returns the value, or `None` for a secret and for a config without a value. An empty list is a value.
+    /// Returns the value, or `None` for a secret and for a broker's config without a value. Any other empty text is a
+    /// value, because programs set the described values again, and no request can set null.
     pub fn value(&self) -> Option<&str> {
-        let is_list = matches!(self.kind, Kind::List | Kind::ListOf(_) | Kind::Replicas);
-        let is_told = self.kind != Kind::Secret && (is_list || !self.value.is_empty());
-        is_told.then_some(self.value.as_str())
+        (self.kind != Kind::Secret && !self.is_unset).then_some(self.value.as_str())
     }
 }

@@ -20,7 +20,7 @@ pub const LEVEL_FEATURE: &str = "highwater.level";
 /// The command that raises the level.
 pub const FINALIZE_COMMAND: &str = "highwater cluster upgrade finalize";
 
-/// The first release of each level.
+/// The first release of each level. A level is closed once that release has shipped, so new stored data needs level 6.
 const RELEASES: [(Level, (u64, u64)); 5] =
     [(Level(1), (0, 1)), (Level(2), (0, 2)), (Level(3), (0, 3)), (Level(4), (0, 4)), (Level(5), (0, 5))];
 

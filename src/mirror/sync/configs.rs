@@ -6,6 +6,7 @@ use highwater_config::node::NodeConfig;
 use highwater_config::{schedule, schemas, topic};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::needed_features;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::StrBytes;
@@ -108,7 +109,8 @@ pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) 
         if !is_set_on_topic && !ALWAYS_COPIED.contains(&name.as_str()) {
             continue;
         }
-        let is_set = *is_set_on_topic || ALWAYS_SET.contains(&name.as_str());
+        // A plain topic may have set the defaults of schedules, which a cluster below level 5 cannot store.
+        let is_set = (*is_set_on_topic && !schedule::is_topic_config(name)) || ALWAYS_SET.contains(&name.as_str());
         match topic::normalise(name, value) {
             _ if is_local(name, has_schemas) => plan.local.push(format!("{name}={value}")),
             Ok(value) if is_set || defaults.get(name.as_str()) != Some(&value) => {
@@ -142,6 +144,16 @@ pub fn changes(image: &Image, topic: &str, plan: &ConfigPlan) -> BTreeMap<String
     let changed = plan.values.iter().filter(|(name, value)| present.get(*name) != Some(*value));
     let changed = changed.map(|(name, value)| (name.clone(), Some(value.clone())));
     gone.map(|name| (name.clone(), None)).chain(changed).collect()
+}
+
+/// Returns the plan, unless the copy would get a config that the cluster's feature level lacks.
+pub(crate) fn within_level(image: &Image, topic: &str, plan: ConfigPlan) -> Result<ConfigPlan, SyncError> {
+    for (name, value) in changes(image, topic, &plan) {
+        if let Some(feature) = value.and_then(|value| needed_features::of_config(&name, &value)) {
+            image.require(feature).map_err(|refusal| SyncError::Local(refusal.to_string()))?;
+        }
+    }
+    Ok(plan)
 }
 
 /// Whether a config concerns the replicas or the storage of one cluster.

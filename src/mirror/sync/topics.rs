@@ -79,8 +79,8 @@ pub(crate) async fn copy(
     let defaults = configs::defaults(&image, &context.config, selection.copies_schemas);
     let mut plans = BTreeMap::new();
     for (name, configs) in configs::describe(source, &described).await? {
-        match configs {
-            Ok(configs) => drop(plans.insert(name, configs::plan(&configs, &defaults))),
+        match configs.and_then(|configs| configs::within_level(&image, &name, configs::plan(&configs, &defaults))) {
+            Ok(plan) => drop(plans.insert(name, plan)),
             Err(error) => drop(problems.insert(name, error.to_string())),
         }
     }

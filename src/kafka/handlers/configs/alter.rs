@@ -164,6 +164,7 @@ pub(super) fn target(image: &Image, resource: &AlterConfigsResource) -> Result<C
 mod tests {
     use super::*;
     use crate::handlers::testing;
+    use highwater_metadata::levels::{LEVEL_FEATURE, Level};
     use highwater_wire::apis::INCREMENTAL_ALTER_CONFIGS;
     use std::collections::BTreeMap;
 
@@ -181,7 +182,9 @@ mod tests {
     }
 
     fn ask(resources: &[AlterConfigsResource]) -> Vec<Result<ConfigChange, i16>> {
-        let results = changes(&testing::image(), &BrokerConfigs::default(), BrokerId(1), resources);
+        let mut image = testing::image();
+        image.features.insert(LEVEL_FEATURE.to_string(), Level::newest().0);
+        let results = changes(&image, &BrokerConfigs::default(), BrokerId(1), resources);
         let answers: Vec<_> =
             results.iter().map(|result| result.as_ref().map(|_| ()).map_err(ErrorReply::clone)).collect();
         for version in 0..=1 {
@@ -281,6 +284,22 @@ mod tests {
             let set = one(GROUP, "g", (definition.name, SET, Some(definition.default)));
             assert_eq!(set, Ok(Some(definition.default.to_string())), "{}", definition.name);
         }
+    }
+
+    #[test]
+    fn only_a_changed_value_needs_the_level_of_its_config() {
+        let mut image = testing::image();
+        image.features.insert(LEVEL_FEATURE.to_string(), 4);
+        let is_allowed = |kind, name, config: &str, value: &str| {
+            let resource = resource(kind, name, &[(config, SET, Some(value))]);
+            let change = change(&image, &BrokerConfigs::default(), BrokerId(1), &resource).unwrap();
+            let intent = Intent::SetConfigs { changes: vec![change], validate_only: false };
+            intent.feature().is_none_or(|feature| image.allows(feature))
+        };
+        let (of_topics, of_groups) = (highwater_config::topic::definitions(), highwater_config::group::definitions());
+        assert!(of_topics.iter().all(|config| is_allowed(TOPIC, "orders", config.name, config.default)));
+        assert!(of_groups.iter().all(|config| is_allowed(GROUP, "g", config.name, config.default)));
+        assert!(!is_allowed(GROUP, "g", "highwater.share.order", "key"));
     }
 
     #[test]

@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn every_value_that_is_told_can_be_set_again() {
         for row in ask(4, TOPIC, "orders").configs {
-            let value = row.value.unwrap_or_default();
+            let value = row.value.expect("no request can set null");
             let normal = highwater_config::topic::normalise_for_client(&row.name, &value);
             assert_eq!(normal.as_deref(), Ok(value.as_str()), "{}", &*row.name);
         }

@@ -14,6 +14,7 @@ use highwater_config::general::DELETE_TOPIC_ENABLE;
 use highwater_config::topic;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
+use highwater_metadata::config_edit;
 use highwater_metadata::config_view::{self, DescribedConfig};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -53,7 +54,11 @@ pub(crate) async fn create(
         Err(_) if image.topic_by_name(&topic.name).is_some() => {
             Err(ErrorReply::from(&IntentError::from(MetadataError::TopicExists(topic.name.to_string()))))
         }
-        checked => checked,
+        Err(error) => Err(error),
+        Ok(mut intent) => {
+            config_edit::drop_defaults_above_level(&image, &mut intent.configs);
+            Ok(intent)
+        }
     });
     let (items, charges) = mutation_quota::admit(context, request.validate_only, items.collect());
     let results = submit_valid(items, async |topics| {

@@ -104,7 +104,7 @@ fn a_topic_may_be_created_with_every_config_that_another_one_tells() {
     let stored = Configs::default();
     let layers = ConfigLayers::new(&stored, &node.kafka, node.node_id);
     let told = config_view::of_new_topic(&BTreeMap::new(), &layers, 3);
-    let pairs: Vec<(&str, &str)> = told.iter().map(|one| (one.name, one.value().unwrap_or_default())).collect();
+    let pairs: Vec<(&str, &str)> = told.iter().map(|one| (one.name, one.value().expect(one.name))).collect();
     assert!(pairs.len() > 30 && pairs.contains(&("min.insync.replicas", "2")));
     assert_eq!(configs(&pairs).unwrap().configs.len(), pairs.len());
     assert_eq!(configs(&[("cleanup.policy", "compact, delete")]).unwrap().configs["cleanup.policy"], "compact,delete");
