@@ -4,15 +4,20 @@ use super::{DEADLINE, comes_up};
 use crate::support::load::{Load, ReadRecord, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under, wait_for_journal, wait_for_tails};
 use crate::support::wait_for;
+use bytes::Buf;
+use highwater::log::inspect::unreplayed::incomplete_segments;
 use powercut::{Fault, Policy};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 const FEW: i32 = 4;
 /// Fewer than the number of logs that share their syncs at a start.
 const MANY: i32 = 200;
+const PAGE_BYTES: u64 = 4096;
 const FIRST_FRAME: usize = 4096;
 const FIRST_ENTRY: usize = FIRST_FRAME + 16;
 /// The first record of the first entry: behind the entry's header and that of its batch.
@@ -39,13 +44,37 @@ fn write(powered: &PowerCutCluster, partitions: i32) -> Load {
     load
 }
 
-/// Returns a dead node whose newest records are only in its journal.
-fn after_power_cut(name: &str) -> (PowerCutCluster, Load) {
-    let mut powered = started(name, FEW);
-    let load = write(&powered, FEW);
-    powered.kill(1);
+/// Returns a killed node whose journal is in its first lap, and the result of `prepare` for that node.
+///
+/// A node may sync its segments at any time. A checkpoint comes after 30 s or half a file, and the flush of a busy log
+/// bypasses the journal. If that has spoiled the test's case, `prepare` returns `None`, and a new node is tried.
+fn killed<T>(
+    name: &str,
+    partitions: i32,
+    prepare: impl Fn(&PowerCutCluster) -> Option<T>,
+) -> (PowerCutCluster, Load, T) {
+    let attempt = |_| {
+        let mut powered = started(name, partitions);
+        let load = write(&powered, partitions);
+        powered.kill(1);
+        let [second, first] = journal_files(&powered);
+        let is_first_lap = lap_of(&first) == Some(1) && frames(&second).is_empty();
+        let prepared = is_first_lap.then(|| prepare(&powered))??;
+        Some((powered, load, prepared))
+    };
+    (0..3).find_map(attempt).expect("one of three nodes needs its journal after the kill")
+}
+
+/// Cuts the power. Returns whether some records are only in the journal now.
+fn cut_segments(powered: &PowerCutCluster) -> bool {
     powered.cut(1, Policy::DropAll);
     powered.forget(1);
+    !incomplete_segments(&[powered.data(1)]).is_empty()
+}
+
+/// Returns a dead node whose newest records are only in its journal.
+fn after_power_cut(name: &str) -> (PowerCutCluster, Load) {
+    let (powered, load, ()) = killed(name, FEW, |powered| cut_segments(powered).then_some(()));
     (powered, load)
 }
 
@@ -64,10 +93,42 @@ fn journal_files(powered: &PowerCutCluster) -> [PathBuf; 2] {
     [".journal-0", ".journal-1"].map(|name| powered.data(1).join("partitions").join(name))
 }
 
-/// Changes the file of the journal that has frames, and returns its path.
+fn lap_of(journal_file: &Path) -> Option<u64> {
+    let mut lap = [0; 8];
+    File::open(journal_file).and_then(|file| file.read_exact_at(&mut lap, 8)).ok()?;
+    Some(u64::from_be_bytes(lap))
+}
+
+/// Returns the entries of each frame of the file's present lap.
+fn frames(journal_file: &Path) -> Vec<Vec<u8>> {
+    let bytes = fs::read(journal_file).expect("a journal");
+    let (salt, mut rest, mut frames) = ((&bytes[16..]).get_u64(), &bytes[FIRST_FRAME..], Vec::new());
+    while rest.get_u64() == salt {
+        let (length, _crc) = (rest.get_u32(), rest.get_u32());
+        frames.push(rest.copy_to_bytes(length as usize).to_vec());
+    }
+    frames
+}
+
+/// Returns the last page of the node's only segment that the journal's first lap has whole.
+fn last_journaled_page(powered: &PowerCutCluster) -> Option<u64> {
+    let entries = frames(&journal_files(powered)[1]).concat();
+    let (mut rest, mut runs) = (&entries[..], Vec::<Range<u64>>::new());
+    while !rest.is_empty() {
+        let (kind, _topic, _partition, _base) = (rest.get_u8(), rest.get_u128(), rest.get_i32(), rest.get_i64());
+        assert_eq!(kind, 1, "the journal has only appends");
+        let (position, length) = (rest.get_u64(), rest.get_u32());
+        rest.advance(length as usize);
+        let start = runs.pop_if(|run| run.end == position).map_or(position, |run| run.start);
+        runs.push(start..position + u64::from(length));
+    }
+    runs.iter().flat_map(|run| run.start.div_ceil(PAGE_BYTES)..run.end / PAGE_BYTES).max()
+}
+
+/// Changes the file of the journal's first lap, and returns its path.
 fn edit_journal(powered: &PowerCutCluster, edit: impl FnOnce(&mut [u8])) -> PathBuf {
-    let mut files = journal_files(powered).into_iter().map(|path| (fs::read(&path).expect("a journal"), path));
-    let (mut bytes, path) = files.find(|(bytes, _)| bytes[FIRST_FRAME..FIRST_ENTRY] != [0; 16]).expect("frames");
+    let [_, path] = journal_files(powered);
+    let mut bytes = fs::read(&path).expect("a journal");
     edit(&mut bytes);
     fs::write(&path, bytes).expect("written");
     path
@@ -88,9 +149,8 @@ fn a_checkpoint_does_not_rely_on_syncfs() {
     let mut powered = started("ignored-syncfs", MANY);
     powered.set_faults(1, &[Fault::IgnoredSyncfs { below: powered.data(1) }]);
     let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", MANY, Duration::from_millis(2));
-    let lap_of = |path: PathBuf| Some(u64::from_be_bytes(*fs::read(path).ok()?.get(8..)?.first_chunk()?));
     wait_for("a checkpoint has emptied the first file", DEADLINE, || {
-        journal_files(&powered).into_iter().filter_map(lap_of).find(|lap| *lap >= 3)
+        journal_files(&powered).iter().filter_map(|path| lap_of(path)).find(|lap| *lap >= 3)
     });
     load.finish();
     powered.kill(1);
@@ -113,14 +173,13 @@ fn a_roll_does_not_wait_for_the_writes_of_other_programs() {
 /// After a failed write-back the page cache shows bytes that the disk lacks, until they are written again.
 #[test]
 fn a_replay_writes_bytes_that_only_the_page_cache_has() {
-    let mut powered = started("cached", FEW);
-    let load = write(&powered, FEW);
-    powered.kill(1);
     // The power cut may take the name of a segment too.
-    let (paths, read) = (segments(&powered), |path: &PathBuf| fs::read(path).unwrap_or_default());
-    let cached: Vec<_> = paths.iter().map(read).collect();
-    powered.cut(1, Policy::DropAll);
-    powered.forget(1);
+    let read = |path: &PathBuf| fs::read(path).unwrap_or_default();
+    let (mut powered, load, (paths, cached)) = killed("cached", FEW, |powered| {
+        let paths = segments(powered);
+        let cached: Vec<_> = paths.iter().map(read).collect();
+        cut_segments(powered).then_some((paths, cached))
+    });
     let on_disk: Vec<_> = paths.iter().map(read).collect();
     assert!(cached != on_disk);
     for (path, bytes) in paths.iter().zip(&cached) {
@@ -146,7 +205,7 @@ fn first_records_survive_the_loss_of_their_files() {
     let has_lost_files = ["a", "b", "c"].into_iter().any(|topic| {
         write(&powered, FEW);
         powered.create_topic(topic, FEW);
-        let mut load = Load::start_slow(&powered.cluster.bootstrap(), topic, FEW, Duration::from_millis(10));
+        let mut load = Load::start_for_journal(&powered.cluster.bootstrap(), topic, FEW);
         load.wait_acked_in(FEW, DEADLINE);
         load.finish();
         powered.kill(1);
@@ -204,13 +263,9 @@ fn an_unreadable_block_behind_the_last_frame_loses_nothing() {
 
 #[test]
 fn a_replay_writes_over_an_unreadable_block_of_a_segment() {
-    let mut powered = started("segment-block", 1);
-    let load = write(&powered, 1);
-    powered.kill(1);
+    let (mut powered, load, page) = killed("segment-block", 1, last_journaled_page);
     let file = segments(&powered).pop().expect("a segment");
-    let bytes = fs::read(&file).expect("a segment");
-    let end: usize = highwater::records::batch::batches(&bytes).flatten().map(|batch| batch.size).sum();
-    powered.set_faults(1, &[Fault::BadPage { file, page: end as u64 / 4096 - 1 }]);
+    powered.set_faults(1, &[Fault::BadPage { file, page }]);
     assert_exactly_once(&load.acks, &start_and_read(&mut powered, 1));
     assert!(powered.log(1).contains("the journal's copy is written over it"));
 }
@@ -220,7 +275,7 @@ fn old_errors_in_all_segments_do_not_stop_a_start() {
     let mut powered = started("old-errors", FEW);
     powered.cluster.create_topic("unsynced", 1, 1, &["highwater.durability=page-cache"]);
     let load = write(&powered, FEW);
-    let mut unsynced = Load::start(&powered.cluster.bootstrap(), "unsynced", 1);
+    let mut unsynced = Load::start_slow(&powered.cluster.bootstrap(), "unsynced", 1, Duration::from_millis(100));
     unsynced.wait_acked(1, DEADLINE);
     unsynced.finish();
     powered.kill(1);

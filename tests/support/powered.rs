@@ -109,6 +109,10 @@ impl PowerCutCluster {
         let mut command = Command::new(HIGHWATER);
         command.args(["serve", "--config"]).arg(self.config(node)).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(log.expect("a log"));
+        if self.cluster.nodes == 1 {
+            // An empty node would first wait for calls of other members.
+            command.arg("--new-cluster");
+        }
         command.envs(self.environment.iter().copied());
         if cfg!(feature = "chaos-bugs") {
             command.arg("--i-want-chaos-bugs").env("HIGHWATER_CHAOS_BUG", &self.bug);
