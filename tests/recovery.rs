@@ -4,6 +4,7 @@ use crate::support::leaders::wait_in_sync;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::process::Process;
 use crate::support::{Cluster, Finished, HIGHWATER, LONG_SESSION_MS, shell, wait_for};
+use highwater::text::times::datetime_ms;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, Producer};
@@ -16,6 +17,10 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(90);
 const PARTITIONS: i32 = 3;
+/// The producer's records pile up during an outage, so it sends few.
+const LOAD_PAUSE: Duration = Duration::from_millis(100);
+/// The time for which an empty controller waits for a call. It is longer than a call can hang.
+const WAIT_FOR_CALLS_MS: i64 = 1_400;
 
 fn type_in(cluster: &Cluster, node: u16, command: &str) -> Finished {
     cluster.cli(node, &Vec::from_iter(command.split(' ')))
@@ -35,7 +40,9 @@ fn wait_for_voters(cluster: &Cluster, node: u16, expected: &[i64]) {
     wait_for(&format!("exactly the nodes {expected:?} vote"), DEADLINE, || {
         let quorum: Value = serde_json::from_str(&type_in(cluster, node, "quorum describe -o json").stdout()).ok()?;
         let voters = quorum["members"].as_array()?.iter().filter(|member| member["voter"] == true);
-        voters.filter_map(|member| member["node"].as_i64()).eq(expected.iter().copied()).then_some(())
+        let are_listed = voters.filter_map(|member| member["node"].as_i64()).eq(expected.iter().copied());
+        // A change that is half done lists the new voters with a warning, and still needs a majority of the old ones.
+        (are_listed && quorum["warning"].is_null()).then_some(())
     });
 }
 
@@ -58,13 +65,15 @@ fn assert_group_reads(cluster: &Cluster, group: &str) {
 
 #[test]
 fn the_last_of_three_nodes_brings_the_cluster_back_and_its_clients_go_on() {
-    let cluster = Cluster::start("recover", 3, &["group.initial.rebalance.delay.ms=0"]);
+    // The plan's verdicts need node 1 in the ISR, even after a stall.
+    let cluster =
+        Cluster::start("recover", 3, &["group.initial.rebalance.delay.ms=0", "replica.lag.time.max.ms=30000"]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);
     cluster.create_topic("single", 3, 1, &[]);
     // Once transactions are used, a group's offsets are given out only with a proof of the coordinator's leadership.
     let transactional: BaseProducer = client(&cluster).set("transactional.id", "x").create().unwrap();
     transactional.init_transactions(DEADLINE).unwrap();
-    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
+    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, LOAD_PAUSE);
     load.wait_acked_in(PARTITIONS, DEADLINE);
     assert_group_reads(&cluster, "before");
     assert_refused(&cluster, "cluster recover --lost 2,3", "a majority of the voters responds");
@@ -104,7 +113,10 @@ fn the_last_of_three_nodes_brings_the_cluster_back_and_its_clients_go_on() {
     [2, 3].into_iter().for_each(|node| cluster.start_node(node));
     wait_in_sync(&cluster, "t");
     wait_for_voters(&cluster, 1, &[1, 2, 3]);
-    type_in(&cluster, 1, "topic elect single --unclean --yes").assert_ok("topic elect");
+    // The controller gives each replica only a second to report its log.
+    wait_for("the lost partitions get leaders", DEADLINE, || {
+        type_in(&cluster, 1, "topic elect single --unclean --yes").ok().then_some(())
+    });
 
     // The refilled nodes have everything.
     cluster.kill(1);
@@ -143,7 +155,22 @@ fn swallow_calls(cluster: &Cluster) -> [Vec<TcpStream>; 3] {
         }
         calls.iter().all(|calls| calls.len() >= 2).then_some(())
     });
+    // A process that another test is just starting holds copies of the listeners.
+    for address in listeners.map(|listener| listener.local_addr().unwrap()) {
+        wait_for("the port is free", DEADLINE, || TcpStream::connect(address).err());
+    }
     calls
+}
+
+/// Checks that a controller has formed no cluster before its wait for calls was over. Stalled brokers may call later
+/// than that, and the empty cluster then dissolves.
+fn assert_waited_for_calls(log: &str) {
+    let time_ms = |words: &str| {
+        let line = log.lines().find(|line| line.contains(words))?;
+        Some(datetime_ms(line.split_whitespace().next().unwrap()).unwrap())
+    };
+    let began_ms = time_ms("forming or joining the cluster").expect("the start is logged");
+    assert!(time_ms("forming a new cluster").is_none_or(|at_ms| at_ms - began_ms >= WAIT_FOR_CALLS_MS), "{log}");
 }
 
 #[test]
@@ -155,7 +182,7 @@ fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
     }
     cluster.create_topic("t", PARTITIONS, 2, &["min.insync.replicas=2"]);
     let cluster_id = json(&cluster, 1, "cluster status")["cluster_id"].clone();
-    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
+    let mut load = Load::start_slow(&cluster.bootstrap(), "t", PARTITIONS, LOAD_PAUSE);
     load.wait_acked_in(PARTITIONS, DEADLINE);
 
     nodes.retain(|node, _| *node < 3);
@@ -168,7 +195,7 @@ fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
         wait_for("the controller waits for its cluster", DEADLINE, || {
             cluster.log(node).contains("cluster recover").then_some(())
         });
-        assert!(!cluster.log(node).contains("forming a new cluster"), "{}", cluster.log(node));
+        assert_waited_for_calls(&cluster.log(node));
     }
     let plan = json(&cluster, 2, "cluster recover --lost 3,4,5");
     assert_eq!(plan["topics"][0]["partitions"][0]["verdict"], "complete", "{plan}");
@@ -176,6 +203,8 @@ fn wiped_controllers_wait_for_the_brokers_and_get_their_votes_back() {
     assert!(type_in(&cluster, 2, &command).assert_ok("recover").stdout().contains("The cluster was recovered at"));
 
     wait_for_voters(&cluster, 1, &[3, 4, 5]);
+    // A controller can vote before its admin port serves.
+    wait_for("the controller is ready", DEADLINE, || type_in(&cluster, 4, "cluster ready").ok().then_some(()));
     assert_eq!(json(&cluster, 4, "cluster status")["cluster_id"], cluster_id);
     load.wait_acked(200, DEADLINE);
     load.finish();
