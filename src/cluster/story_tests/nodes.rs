@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 #[allow(unreachable_pub, reason = "the integration tests share this file")]
 #[path = "../../../tests/support/ports.rs"]
@@ -37,14 +38,22 @@ mod ports;
 /// Far longer than any step takes, also on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
+/// Short, because a wiped node may have to wait for its old session, whose clock starts again at each stall.
 pub(crate) const SESSION: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct Running {
     pub node: ClusterMember,
     channel: Channel,
+    incarnation: IncarnationId,
+    port: ClusterPort,
     runtime: Runtime,
     /// Ends the tasks when the node is dropped, too.
     _stop: watch::Sender<bool>,
+}
+
+struct ClusterPort {
+    stop: watch::Sender<bool>,
+    serving: JoinHandle<()>,
 }
 
 fn address(ports: &ports::Ports, number: i32) -> String {
@@ -88,7 +97,7 @@ impl Cluster {
         running.runtime.block_on(voters::change(&running.channel, change, DEADLINE)).unwrap()
     }
 
-    fn config(&self, id: i32) -> NodeConfig {
+    fn config(&self, id: i32, folder: u32) -> NodeConfig {
         let listener = |name: &str, address: String| ListenerConfig {
             name: name.into(),
             bind: address.clone(),
@@ -110,7 +119,8 @@ impl Cluster {
             schema_listener: None,
             controllers: self.controllers.clone(),
             bootstrap_controllers: Vec::new(),
-            is_new_cluster: false,
+            // Only a wiped node has to wait for the calls of an existing cluster.
+            is_new_cluster: folder == 1,
             topics: Default::default(),
             initial_users: Default::default(),
             kafka: BrokerConfigs::default(),
@@ -126,13 +136,19 @@ impl Cluster {
         };
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let stop = watch::Sender::new(false);
-        let starting = start_node(me, dir, Arc::new(self.config(id)), self.session, stop.subscribe());
-        let (node, channel) = runtime.block_on(async { tokio::spawn(starting).await.unwrap() });
-        self.nodes.insert(id, Running { node, channel, runtime, _stop: stop });
+        let incarnation = IncarnationId(random::uuid());
+        let starting =
+            start_node(me, incarnation, dir, Arc::new(self.config(id, folder)), self.session, stop.subscribe());
+        let (node, channel, port) = runtime.block_on(async { tokio::spawn(starting).await.unwrap() });
+        self.nodes.insert(id, Running { node, channel, incarnation, port, runtime, _stop: stop });
     }
 
     pub(crate) fn kill(&mut self, id: i32) {
         let running = self.nodes.remove(&id).unwrap();
+        // Close the port first. A runtime drops its sockets one by one, and a port that outlasts the session's
+        // connection makes the node look alive.
+        running.port.stop.send_replace(true);
+        running.runtime.block_on(running.port.serving).unwrap();
         drop((running.node, running.channel));
         running.runtime.shutdown_timeout(Duration::from_secs(5));
     }
@@ -141,34 +157,41 @@ impl Cluster {
         self.nodes[&id].node.quorum.image()
     }
 
-    pub(crate) fn wait(&self, what: &str, mut met: impl FnMut(&Cluster) -> bool) -> Duration {
+    pub(crate) fn wait(&self, what: &str, mut met: impl FnMut(&Cluster) -> bool) {
         let start = clock::now();
+        let statuses = || Vec::from_iter(self.nodes.iter().map(|(id, running)| (id, running.node.quorum.status())));
         while !met(self) {
             let waited = clock::now() - start;
-            assert!(waited < DEADLINE, "not within {DEADLINE:?}: {what}");
-            std::thread::sleep(Duration::from_millis(2));
+            assert!(waited < DEADLINE, "not within {DEADLINE:?}: {what}\n{:#?}", statuses());
+            std::thread::sleep(Duration::from_millis(20));
         }
-        let took = clock::now() - start;
-        println!("{what}: {took:?}");
-        took
+        println!("{what}: {:?}", clock::now() - start);
     }
 
-    pub(crate) fn wait_all_unfenced(&self, count: usize) -> Duration {
+    /// Waits for the running processes, because an image may still show a killed one as unfenced.
+    pub(crate) fn wait_all_unfenced(&self, count: usize) {
+        let runs = |incarnation| self.nodes.values().any(|running| running.incarnation == incarnation);
         self.wait("every broker is registered and unfenced", |cluster| {
             cluster.nodes.keys().all(|id| {
                 let image = cluster.image(*id);
-                image.brokers.len() == count && image.brokers.values().all(|b| !b.fenced)
+                image.brokers.len() == count
+                    && image.brokers.values().all(|b| !b.fenced && runs(b.registration.incarnation))
             })
-        })
+        });
     }
 
+    /// Waits until all nodes follow one controller, because a deposed one may not know that yet.
     pub(crate) fn controller(&self) -> i32 {
         let mut found = None;
-        self.wait("there is a controller", |cluster| {
-            found = cluster.nodes.iter().find(|(_, n)| n.node.leadership().is_controller).map(|(id, _)| *id);
+        self.wait("all nodes follow one controller", |cluster| {
+            let views = Vec::from_iter(cluster.nodes.values().map(|running| running.node.leadership()));
+            let controller = views.iter().find(|view| view.is_controller);
+            let followed =
+                controller.filter(|own| views.iter().all(|view| (view.leader, view.term) == (own.leader, own.term)));
+            found = followed.and_then(|own| own.leader);
             found.is_some()
         });
-        found.unwrap()
+        found.unwrap().node.0
     }
 
     pub(crate) fn submit(&self, id: i32, intent: Intent) -> Result<IntentAnswer, SubmitError> {
@@ -192,11 +215,12 @@ impl DirectoryFormat for NewestFormat {
 /// Starts the parts of a node that this room needs: quorum, cluster port, formation, session.
 async fn start_node(
     me: RaftNodeId,
+    incarnation: IncarnationId,
     dir: PathBuf,
     config: Arc<NodeConfig>,
     session: Duration,
     stop: watch::Receiver<bool>,
-) -> (ClusterMember, Channel) {
+) -> (ClusterMember, Channel, ClusterPort) {
     let (quorum, raft) = start_quorum(me, &dir).await;
     let node = ClusterMember::new(me, quorum.clone());
     let replicas = LocalReplicas::default();
@@ -215,7 +239,9 @@ async fn start_node(
         clean_stop: true,
         ending: watch::Sender::new(None),
     });
-    server::start((socket, Default::default()), raft, recoverer, controller.clone(), timing, stop.clone()).unwrap();
+    let (stop_port, port_stopped) = watch::channel(false);
+    let (_, serving) =
+        server::start((socket, Default::default()), raft, recoverer, controller.clone(), timing, port_stopped).unwrap();
     let channel = Channel::new(node.clone(), controller, replicas, tokio::runtime::Handle::current(), stop.clone());
     let joining = node.clone();
     tokio::spawn(async move {
@@ -225,7 +251,7 @@ async fn start_node(
         let (_wants_shutdown, wants_shutdown) = watch::channel(false);
         let parts = SessionParts {
             canary: Default::default(),
-            registration: registration(me, &config),
+            registration: registration(me, incarnation, &config),
             node: joining,
             heartbeat_every: Duration::from_millis(100),
             silence_max: session / 2,
@@ -236,7 +262,7 @@ async fn start_node(
         };
         session::run(parts, stop).await;
     });
-    (node, channel)
+    (node, channel, ClusterPort { stop: stop_port, serving })
 }
 
 /// Starts the quorum. Retries for a moment, because a killed node releases its folder only shortly after its end.
@@ -259,7 +285,7 @@ async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, highwater_metadata
     }
 }
 
-fn registration(me: RaftNodeId, config: &NodeConfig) -> BrokerRegistration {
+fn registration(me: RaftNodeId, incarnation: IncarnationId, config: &NodeConfig) -> BrokerRegistration {
     let endpoint = |address: &str| {
         let (host, port) = address.rsplit_once(':').unwrap();
         Endpoint { listener: "x".into(), host: host.into(), port: port.parse().unwrap() }
@@ -267,7 +293,7 @@ fn registration(me: RaftNodeId, config: &NodeConfig) -> BrokerRegistration {
     BrokerRegistration {
         broker: me.node,
         directory: me.directory,
-        incarnation: IncarnationId(random::uuid()),
+        incarnation,
         boot_id: "boot".into(),
         clean_stop: false,
         data_lost: false,
