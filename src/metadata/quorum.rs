@@ -111,7 +111,15 @@ impl Quorum {
     /// Opens the folder and starts the Raft core on the current runtime. The caller mounts the service on the cluster
     /// port.
     pub fn start(config: QuorumConfig) -> BoxFuture<'static, Result<(Quorum, RaftService), StartError>> {
-        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), SILENCE))
+        Quorum::start_with_silence(config, SILENCE)
+    }
+
+    /// As [`Quorum::start`]. A voter campaigns once it has not heard a live leader for `silence`.
+    pub fn start_with_silence(
+        config: QuorumConfig,
+        silence: Duration,
+    ) -> BoxFuture<'static, Result<(Quorum, RaftService), StartError>> {
+        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), silence))
     }
 
     async fn start_with(

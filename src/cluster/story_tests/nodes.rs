@@ -41,6 +41,10 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 /// Short, because a wiped node may have to wait for its old session, whose clock starts again at each stall.
 pub(crate) const SESSION: Duration = Duration::from_millis(1_500);
 
+/// The tests act on the controller that they found, so a stall must not depose it. A killed controller is still replaced
+/// at once, because its port is closed.
+const LONG_SILENCE: Duration = Duration::from_secs(5);
+
 pub(crate) struct Running {
     pub node: ClusterMember,
     channel: Channel,
@@ -269,15 +273,14 @@ async fn start_node(
 async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, highwater_metadata::raft::server::RaftService) {
     let start = clock::now();
     loop {
-        match Quorum::start(QuorumConfig {
+        let config = QuorumConfig {
             dir: dir.to_path_buf(),
             me,
             cluster_id: None,
             free_space: FreeSpace::of(dir),
             connector: Default::default(),
-        })
-        .await
-        {
+        };
+        match Quorum::start_with_silence(config, LONG_SILENCE).await {
             Ok(started) => return started,
             Err(error) => assert!(clock::now() - start < DEADLINE, "{error}"),
         }
