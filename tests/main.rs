@@ -10,6 +10,7 @@ mod client_metrics;
 mod clients;
 mod commands;
 mod compaction;
+mod config_round_trip;
 mod console;
 mod containers;
 mod damage;
