@@ -4,10 +4,14 @@
 //! commit: `RELEASED=VERSION cargo test --test integration -- _is_kept _are_kept`. Write `values.txt` by hand.
 
 mod cluster;
+mod format_four;
 mod format_three;
 mod format_two;
+mod jobs;
 mod layout;
+mod levels;
 mod rollback;
+mod schemas;
 mod story;
 mod surface;
 
@@ -121,19 +125,6 @@ fn configs_are_kept() {
     assert_kept("configs.txt", &surface::configs());
 }
 
-/// The metadata stores these configs, and the last release would not know them after a rollback.
-#[test]
-fn each_new_dynamic_config_has_a_feature_level() {
-    use highwater::config::{broker, dynamic, group, topic};
-    let known = fs::read_to_string(released().pop().expect("a release").join("configs.txt")).expect("lines");
-    let all = [("broker", broker::definitions()), ("topic", topic::definitions()), ("group", group::definitions())];
-    let names = all.iter().flat_map(|(resource, definitions)| definitions.iter().map(move |one| (resource, one.name)));
-    let stored = names.filter(|(resource, name)| **resource != "broker" || dynamic::is_dynamic(name));
-    let new = stored.filter(|(resource, name)| !known.contains(&format!("\n{resource} {name} = ")));
-    let ungated = new.filter(|(_, name)| highwater::metadata::needed_features::of_config(name, "true").is_none());
-    assert_eq!(Vec::from_iter(ungated), [], "add these to needed_features::of_config");
-}
-
 #[test]
 fn grpc_is_kept() {
     assert_kept("grpc.txt", &surface::grpc());
@@ -178,46 +169,61 @@ fn state(nodes: &FixedNodes) -> BTreeSet<String> {
     if nodes.format >= Format::Three {
         lines.extend(format_three::state(nodes));
     }
+    if nodes.format >= Format::Four {
+        lines.extend(format_four::state(nodes));
+    }
     lines
 }
 
-/// Starts this build on the data of each release. It must show the same state as that release, and accept new writes.
+/// These archives hold the same addresses, so they cannot run side by side.
 #[test]
-fn the_data_of_each_release_opens() {
-    for version in released().iter().filter(|version| version.join(DATA).exists()) {
-        let folder = tempfile::tempdir().expect("a folder");
-        let archive = version.join(DATA);
-        let (archive, into) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
-        run("tar", &["-xJf", archive, "-C", into]).assert_ok("tar");
-        let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path(), Format::of(version));
-        if nodes.format >= Format::Two {
-            format_two::lose_unsynced_records(&nodes);
-        }
-        if nodes.format >= Format::Three {
-            format_three::check_restore(&nodes);
-        }
-        nodes.start_all();
-        let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
-        let lost = surface::missing_or_changed(&released, &present, &given_up(version));
-        assert!(lost.is_empty(), "{}: {}", version.display(), lost.join("\n"));
-        let mut added: Vec<_> = present.iter().filter(|line| !released.contains(line.as_str())).collect();
-        added.retain(|line| !format_three::SET_BY_LINK.contains(&line.as_str()));
-        assert!(
-            added.is_empty(),
-            "{}: the state has lines that the release did not have: {added:#?}",
-            version.display()
-        );
-        if ["0.1.0", "0.2.0"].iter().any(|before_balancer| version.ends_with(before_balancer)) {
-            assert_eq!(nodes.json(&["balance", "status"])["enabled"], false, "an upgraded cluster keeps its placement");
-        }
-        story::check_writes(&nodes);
-        if nodes.format >= Format::Two {
-            format_two::check_writes(&nodes);
-        }
-        if nodes.format >= Format::Three {
-            format_three::check_writes(&nodes);
-        }
-        assert_kept_since(version, "json.txt", &story::json(&nodes));
+fn the_data_of_formats_one_to_three_opens() {
+    released().iter().filter(|version| Format::of(version) < Format::Four).for_each(|version| open_data(version));
+}
+
+#[test]
+fn the_data_of_format_four_opens() {
+    released().iter().filter(|version| Format::of(version) >= Format::Four).for_each(|version| open_data(version));
+}
+
+/// Starts this build on the data of a release. It must show the same state as that release, and accept new writes.
+fn open_data(version: &Path) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let archive = version.join(DATA);
+    let (archive, into) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
+    run("tar", &["-xJf", archive, "-C", into]).assert_ok("tar");
+    let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path(), Format::of(version));
+    if nodes.format >= Format::Two {
+        format_two::lose_unsynced_records(&nodes);
+    }
+    if nodes.format >= Format::Three {
+        format_three::check_restore(&nodes);
+    }
+    nodes.start_all();
+    let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
+    let lost = surface::missing_or_changed(&released, &present, &given_up(version));
+    assert!(lost.is_empty(), "{}: {}", version.display(), lost.join("\n"));
+    let mut added: Vec<_> = present.iter().filter(|line| !released.contains(line.as_str())).collect();
+    added.retain(|line| !format_three::SET_BY_LINK.contains(&line.as_str()));
+    assert!(added.is_empty(), "{}: the state has lines that the release did not have: {added:#?}", version.display());
+    if ["0.1.0", "0.2.0"].iter().any(|before_balancer| version.ends_with(before_balancer)) {
+        assert_eq!(nodes.json(&["balance", "status"])["enabled"], false, "an upgraded cluster keeps its placement");
+    }
+    story::check_writes(&nodes);
+    if nodes.format >= Format::Two {
+        format_two::check_writes(&nodes);
+    }
+    if nodes.format >= Format::Three {
+        format_three::check_writes(&nodes);
+    }
+    if nodes.format >= Format::Four {
+        format_four::check_writes(&nodes);
+    }
+    assert_kept_since(version, "json.txt", &story::json(&nodes));
+    match nodes.format {
+        Format::One | Format::Two => {}
+        Format::Three => levels::check_configs_at_level_four(&nodes),
+        Format::Four => format_four::check_refill(&mut nodes),
     }
 }
 
@@ -233,8 +239,11 @@ fn write_the_data_of_a_release() {
     story::create_data(&mut nodes);
     format_two::create_data(&nodes);
     format_three::create_data(&nodes);
+    format_four::create_data(&mut nodes);
     story::restart_nodes(&mut nodes);
+    format_two::create_journaled_topic(&nodes);
     let before_stop = state(&nodes);
+    let _lock_holder = jobs::leave_unfinished(&nodes);
     let open_transaction = format_two::leave_unfinished(&nodes);
     story::stop_nodes(&mut nodes);
     // Dropping the producer would try to end its transaction.
@@ -256,5 +265,6 @@ fn write_the_data_of_a_release() {
     story::check_writes(&nodes);
     format_two::check_writes(&nodes);
     format_three::check_writes(&nodes);
+    format_four::check_writes(&nodes);
     write_lines(&version.join("json.txt"), &story::json(&nodes));
 }

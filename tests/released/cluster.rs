@@ -1,6 +1,6 @@
 //! A cluster of three nodes at fixed addresses. Nodes store each other's addresses in their data, which is kept in git.
 
-use crate::support::{Finished, LONG_SESSION_MS, run, wait_for};
+use crate::support::{Finished, LONG_SESSION_MS, run, send_signal, shell, wait_for};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -31,18 +31,17 @@ const FORMAT_THREE_CONFIGS: &str = r#"
 "log.retention.check.interval.ms" = 500
 "#;
 
-/// Returns a loopback address that nothing else uses, so that the ports are free on any machine.
-fn address(node: u16, port: u16) -> String {
-    format!("127.0.83.{node}:{}", PORT + port)
-}
+/// A test shortens a stored lock.
+const FORMAT_FOUR_CONFIGS: &str = "\"group.share.min.record.lock.duration.ms\" = 100\n";
 
 /// The data format of a release. Data of format 2 has two log directories on each node, users and ACLs. Data of format 3
-/// also has a bucket, and the source of a link.
+/// also has a bucket, and the source of a link. Data of format 4 is at feature level 5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
     One,
     Two,
     Three,
+    Four,
 }
 
 impl Format {
@@ -51,7 +50,8 @@ impl Format {
         match release.file_name().and_then(|name| name.to_str()) {
             Some("0.1.0") => Format::One,
             Some("0.2.0") => Format::Two,
-            _ => Format::Three,
+            Some("0.4.0") => Format::Three,
+            _ => Format::Four,
         }
     }
 }
@@ -62,22 +62,37 @@ pub struct FixedNodes {
     /// The program of the next start, and of commands.
     pub binary: PathBuf,
     running: Vec<Option<Child>>,
-    /// Only one such cluster may run on a machine at a time.
+    /// The third byte of the nodes' addresses.
+    network: u8,
+    /// Only one cluster may run in a network at a time.
     _lock: File,
 }
 
 impl FixedNodes {
-    /// Prepares nodes that run `binary` with their data below `dir`. Starts none.
+    /// Prepares nodes that run `binary` with their data below `dir`, at the addresses of the format's archives. Starts
+    /// none.
     pub fn new(binary: &Path, dir: &Path, format: Format) -> FixedNodes {
-        let lock = std::env::temp_dir().join("highwater-released.lock");
-        let lock = File::options().create(true).append(true).open(lock).expect("a lock file");
+        FixedNodes::in_network(if format >= Format::Four { 84 } else { 83 }, binary, dir, format)
+    }
+
+    /// Like [`FixedNodes::new`], at the addresses `127.0.NETWORK.*`.
+    pub fn in_network(network: u8, binary: &Path, dir: &Path, format: Format) -> FixedNodes {
+        let lock = std::env::temp_dir().join(format!("highwater-released-{network}.lock"));
+        // The file may belong to another user, and a lock needs no permission to write.
+        let lock = File::open(&lock).or_else(|_| File::create(&lock)).expect("a lock file");
         lock.lock().expect("locked");
-        let nodes = FixedNodes { dir: dir.into(), format, binary: binary.into(), running: Vec::new(), _lock: lock };
+        let (dir, binary) = (dir.into(), binary.into());
+        let nodes = FixedNodes { dir, format, binary, running: Vec::new(), network, _lock: lock };
         for node in 1..=nodes.last() {
             fs::create_dir_all(nodes.node(node)).expect("a folder");
             fs::write(nodes.node(node).join("highwater.toml"), nodes.configuration(node)).expect("written");
         }
         nodes
+    }
+
+    /// Returns a loopback address that nothing else uses, so that the ports are free on any machine.
+    fn address(&self, node: u16, port: u16) -> String {
+        format!("127.0.{}.{node}:{}", self.network, PORT + port)
     }
 
     fn last(&self) -> u16 {
@@ -106,7 +121,7 @@ impl FixedNodes {
 
     fn configuration(&self, node: u16) -> String {
         let voters = if node == SOURCE { SOURCE..=SOURCE } else { 1..=NODES };
-        let controllers: Vec<String> = voters.map(|id| format!("\"{id}@{}\"", address(id, 1))).collect();
+        let controllers: Vec<String> = voters.map(|id| format!("\"{id}@{}\"", self.address(id, 1))).collect();
         let mut text = format!(
             "node_id = {node}\ndata_dir = {:?}\ncontrollers = [{}]\nrack = \"rack-{node}\"\n",
             self.node(node).join("data"),
@@ -120,7 +135,10 @@ impl FixedNodes {
         }
         let listeners = ["listeners.plaintext", "cluster_listener", "admin_listener", "replica_listener"];
         for (port, name) in (0..).zip(listeners) {
-            text.push_str(&format!("[{name}]\nbind = \"{}\"\n", address(node, port)));
+            text.push_str(&format!("[{name}]\nbind = \"{}\"\n", self.address(node, port)));
+        }
+        if self.format >= Format::Four {
+            text.push_str(&format!("[schema_listener]\nbind = \"{}\"\n", self.registry(node)));
         }
         // The offsets that a release committed must not expire, because they are checked years later.
         text.push_str(
@@ -134,6 +152,9 @@ impl FixedNodes {
             text.push_str(FORMAT_THREE_CONFIGS);
             text.push_str(&format!("\"highwater.tier.url\" = {:?}\n", self.bucket()));
             text.push_str(&format!("\"highwater.tier.encryption.key\" = {ENCRYPTION_KEY:?}\n"));
+        }
+        if self.format >= Format::Four {
+            text.push_str(FORMAT_FOUR_CONFIGS);
         }
         text
     }
@@ -170,29 +191,36 @@ impl FixedNodes {
         child.wait().expect("reaped");
     }
 
+    /// Deletes the data of a node that is down.
+    pub fn wipe(&self, node: u16) {
+        for name in ["data", "disk-2"] {
+            fs::remove_dir_all(self.node(node).join(name)).expect("removed");
+        }
+    }
+
     /// Stops a node with SIGTERM, and waits until it has stopped cleanly.
     pub fn stop(&mut self, node: u16) {
         let mut child = self.running[usize::from(node - 1)].take().expect("the node runs");
-        run("kill", &["-TERM", &child.id().to_string()]).assert_ok("kill");
+        send_signal("-TERM", child.id()).assert_ok("kill");
         let status = wait_for("the node ends", DEADLINE, || child.try_wait().expect("a child"));
         assert!(status.success(), "node {node} stops cleanly: {status}");
     }
 
     pub fn bootstrap(&self) -> String {
-        (1..=NODES).map(|node| address(node, 0)).collect::<Vec<_>>().join(",")
+        (1..=NODES).map(|node| self.address(node, 0)).collect::<Vec<_>>().join(",")
     }
 
     pub fn kafka(&self, node: u16) -> String {
-        address(node, 0)
+        self.address(node, 0)
     }
 
     /// Returns the Kafka address of the link's source.
     pub fn source(&self) -> String {
-        address(SOURCE, 0)
+        self.address(SOURCE, 0)
     }
 
     pub fn source_cli(&self, arguments: &[&str]) -> Finished {
-        run(self.binary(), &[arguments, &["--admin", &address(SOURCE, 2), "--bootstrap", &self.source()]].concat())
+        run(self.binary(), &[arguments, &["--admin", &self.address(SOURCE, 2), "--bootstrap", &self.source()]].concat())
     }
 
     pub fn stop_source(&mut self) {
@@ -203,11 +231,16 @@ impl FixedNodes {
 
     /// Returns the address at which users log in.
     pub fn sasl(&self, node: u16) -> String {
-        address(node, 4)
+        self.address(node, 4)
+    }
+
+    /// Returns the address of the schema registry.
+    pub fn registry(&self, node: u16) -> String {
+        self.address(node, 5)
     }
 
     pub fn admin(&self) -> String {
-        address(1, 2)
+        self.address(1, 2)
     }
 
     pub fn binary(&self) -> &str {
@@ -217,6 +250,14 @@ impl FixedNodes {
     /// Runs a command with the nodes' own binary.
     pub fn cli(&self, arguments: &[&str]) -> Finished {
         run(self.binary(), &[arguments, &["--admin", &self.admin(), "--bootstrap", &self.bootstrap()]].concat())
+    }
+
+    /// Runs a command, whose words are separated by spaces, with this standard input.
+    pub fn cli_with_input(&self, command: &str, input: &str) -> Finished {
+        let file = self.dir.join("input");
+        fs::write(&file, input).expect("written");
+        let script = r#""$1" $2 --admin "$3" --bootstrap "$4" <"$5""#;
+        shell(script, &[self.binary(), command, &self.admin(), &self.bootstrap(), &file.display().to_string()])
     }
 
     /// Returns `None` if the command failed, which may be temporary.

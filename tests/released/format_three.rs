@@ -1,7 +1,7 @@
 //! The data that format 3 added: a bucket with checkpoints, a link, share groups with dead letters, a streams group, and
 //! the balancer's state.
 
-use super::cluster::{DEADLINE, FixedNodes};
+use super::cluster::{DEADLINE, FixedNodes, Format};
 use super::story::{call, create, records};
 use crate::groups::streams_requests::join;
 use crate::support::{Cluster, Finished, shell, wait_for};
@@ -16,7 +16,7 @@ const TIERED: [&str; 4] =
 /// The link sets these on its copy some seconds after the start. Release 0.4 let the copy inherit the same values.
 pub const SET_BY_LINK: [&str; 2] =
     ["config 2 'from-live' cleanup.policy = delete (1)", "config 2 'from-live' retention.bytes = -1 (1)"];
-const DEAD_LETTERS: [&str; 2] = ["errors.deadletterqueue.group.enable=true", "retention.ms=-1"];
+pub const DEAD_LETTERS: [&str; 2] = ["errors.deadletterqueue.group.enable=true", "retention.ms=-1"];
 /// The topics whose records are compared. Each has one partition.
 const TOPICS: [&str; 6] = ["archive", "archive-keys", "from-live", "from-moved", "jobs", "dlq.jobs"];
 /// Commands with JSON output that need this data.
@@ -39,13 +39,13 @@ fn words(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
-fn cli(nodes: &FixedNodes, command: &str) -> Finished {
+pub fn cli(nodes: &FixedNodes, command: &str) -> Finished {
     let finished = nodes.cli(&words(command));
     finished.assert_ok(command);
     finished
 }
 
-fn json(nodes: &FixedNodes, command: &str) -> Value {
+pub fn json(nodes: &FixedNodes, command: &str) -> Value {
     wait_for(command, DEADLINE, || nodes.try_json(&words(command)))
 }
 
@@ -61,7 +61,7 @@ fn numbers(consumed: &Finished) -> Vec<u32> {
     consumed.stdout().lines().map(|line| line.parse().expect("a number")).collect()
 }
 
-fn records_of(nodes: &FixedNodes, topic: &str) -> BTreeSet<String> {
+pub fn records_of(nodes: &FixedNodes, topic: &str) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     records(nodes, topic, 0, &mut lines);
     lines
@@ -96,12 +96,16 @@ fn create_queues(nodes: &FixedNodes) {
     wait_for("the letter is written", DEADLINE, || (records_of(nodes, "dlq.jobs").len() == 1).then_some(()));
 }
 
-/// Leaves a member with its topology and its task in the group `counter`.
 fn create_streams_group(nodes: &FixedNodes) {
     create(nodes, "input", 1, &[]);
     cli(nodes, "group config set counter streams.initial.rebalance.delay.ms=0");
     cli(nodes, "group reset-offsets counter --topic input --to-earliest --execute");
+}
+
+/// Leaves a static member with its topology and its task in the group `counter`.
+pub fn join_streams_group(nodes: &FixedNodes) {
     let mut heartbeat = join("counter", "instance-1");
+    heartbeat.instance_id = Some("static-1".into());
     wait_for("the member has its task", DEADLINE, || {
         let mut responses = (1..=3).map(|node| call(&nodes.kafka(node), 0, &heartbeat));
         let response = responses.find(|response| response.error_code == 0)?;
@@ -205,4 +209,7 @@ pub fn check_restore(nodes: &FixedNodes) {
     assert_eq!(numbers(&run("consume archive --from-beginning --until-end")), Vec::from_iter(6..=60));
     assert_eq!(numbers(&run("consume archive-keys --from-beginning --until-end")), Vec::from_iter(51..=60));
     assert!(run("user list").stdout().contains("alice"));
+    if nodes.format >= Format::Four {
+        assert!(run("schema show protobuf-value").stdout().contains("message Order"));
+    }
 }

@@ -1,6 +1,6 @@
 //! The data that format 2 added: compacted logs, transactions, users, ACLs, quotas, two log directories and the journal.
 
-use super::cluster::{DEADLINE, FixedNodes};
+use super::cluster::{DEADLINE, FixedNodes, Format};
 use super::story::{call, create, records, records_with};
 use crate::support::{shell, wait_for};
 use highwater::client::connection::Connection;
@@ -38,7 +38,6 @@ const JOURNALED: &str = "journaled";
 pub fn create_data(nodes: &FixedNodes) {
     nodes.cli(&["broker", "undrain", "3"]).assert_ok("broker undrain");
     create(nodes, "payments", 1, &["retention.ms=-1"]);
-    create_journaled_topic(nodes);
     create_gaps(nodes);
 
     let payer = transactional(nodes, "payer");
@@ -67,12 +66,14 @@ pub fn create_data(nodes: &FixedNodes) {
     }
 }
 
-fn create_journaled_topic(nodes: &FixedNodes) {
+pub fn create_journaled_topic(nodes: &FixedNodes) {
+    nodes.cli(&["broker", "undrain", "3"]).assert_ok("broker undrain");
     let arguments = ["topic", "create", JOURNALED, "--replication-factor", "1", "--config", "retention.ms=-1"];
     nodes.cli(&arguments).assert_ok("topic create");
     let to_node_3 = ["topic", "reassign", JOURNALED, "--partition", "0", "--replicas", "3"];
     nodes.cli(&to_node_3).assert_ok("topic reassign");
     assert_eq!(nodes.json(&["topic", "describe", JOURNALED])["partitions"][0]["replicas"], serde_json::json!([3]));
+    nodes.cli(&["broker", "drain", "3"]).assert_ok("broker drain");
 }
 
 /// Writes five keys again and again between keys that stay, and waits until compaction has nothing left to remove.
@@ -106,14 +107,17 @@ pub fn leave_unfinished(nodes: &FixedNodes) -> BaseProducer {
     open
 }
 
-/// Cuts the segment of the journaled topic as a power cut may, so that only a replay can bring its records back. The
-/// first batch stays, because 0.2.0 does not use the journal for the first flush of a segment.
+/// Cuts the segment of the journaled topic as a power cut may, so that only a replay can bring its records back. Before
+/// format 4 the first batch stays, because those releases do not use the journal for the first flush of a segment.
 pub fn lose_unsynced_records(nodes: &FixedNodes) {
     let logs = nodes.data_directories().into_iter().flat_map(|directory| {
         fs::read_dir(nodes.dir.join(directory).join("partitions")).expect("a log directory").flatten()
     });
     let mut logs = logs.filter(|log| log.file_name().to_string_lossy().starts_with(JOURNALED));
     let segment = logs.next().expect("the journaled topic").path().join("00000000000000000000.log");
+    if nodes.format >= Format::Four {
+        return fs::remove_file(segment).expect("removed");
+    }
     let bytes = fs::read(&segment).expect("a segment");
     let first_batch = BatchHeader::parse(&bytes).expect("a batch");
     fs::write(segment, &bytes[..12 + first_batch.batch_length as usize]).expect("cut");

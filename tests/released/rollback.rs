@@ -1,13 +1,13 @@
 //! Takes a cluster from the last release to this build and back, node by node, while a producer writes.
 
 use super::cluster::{DEADLINE, FixedNodes, Format};
+use crate::config_round_trip;
 use crate::security::fixture::text;
 use crate::share::member::{ACCEPT, Member, deliveries};
 use crate::share::queue::Queue;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::{Cluster, Finished, HIGHWATER, have, wait_for};
 use crate::transactions::wire::exchange;
-use kafka_protocol::ResponseError::InvalidConfig;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, InitProducerIdRequest};
 use std::fs;
@@ -15,65 +15,39 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// `.ci/released` builds it.
-const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.0");
+const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.5.0");
 const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
-const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
-const NEW_COMMANDS: [&str; 9] = [
-    "tier disable tiered",
-    "topic config set tiered highwater.tier.download=true",
-    "cluster restore --topic tiered --as copy --yes",
-    "broker config set default max.connections.per.ip.overrides=localhost:500",
-    "schema config set compatibility=FULL",
-    "topic config set t highwater.key.schema.validation=id",
-    "acl add alice may read subject common",
-    "topic create later --config highwater.schedule.target=jobs",
-    "group config set mailers highwater.share.backoff.ms=1000",
-];
 
+/// This build has no newer level than the last release, so not even `finalize` ends the way back.
 #[test]
-fn an_upgrade_under_load_can_be_undone_until_it_is_finalized() {
+fn an_upgrade_under_load_can_be_undone() {
     if !have(LAST_RELEASE, &["--version"]) {
         return;
     }
     let folder = tempfile::tempdir().expect("a folder");
-    let mut nodes = FixedNodes::new(Path::new(LAST_RELEASE), folder.path(), Format::Three);
-    (1..=3).for_each(|node| nodes.start(node));
-    nodes.wait_whole();
-    type_in(&nodes, &format!("topic create t --partitions {PARTITIONS}")).assert_ok("topic create");
-    type_in(&nodes, "topic create jobs --partitions 1").assert_ok("topic create");
-    let tiered = "topic create tiered --partitions 1 --config remote.storage.enable=true";
-    wait_for("the cluster has its bucket", DEADLINE, || type_in(&nodes, tiered).ok().then_some(()));
-    Queue::open(&nodes.bootstrap(), "tiered").send(0..5);
-    type_in(&nodes, "tier sync").assert_ok("tier sync");
-    type_in(&nodes, "balance off").assert_ok("balance off");
-    let mut load = Load::start_slow(&nodes.bootstrap(), "t", PARTITIONS, Duration::from_millis(20));
-    let restart = |nodes: &mut FixedNodes, node, binary: &str| {
-        nodes.binary = binary.into();
-        nodes.start(node);
-        load.wait_acked(200, DEADLINE);
-        wait_ready(nodes, node);
-    };
+    let mut nodes = FixedNodes::in_network(85, Path::new(LAST_RELEASE), folder.path(), Format::Four);
+    let mut load = start_under_load(&mut nodes);
 
     // Each release replays the journal of the other.
     for node in 1..=3 {
         nodes.kill(node);
-        restart(&mut nodes, node, HIGHWATER);
-        if node < 3 {
-            assert_refused(&nodes, "cluster upgrade finalize", "node 3 runs release 0.4.0; upgrade it");
-        }
+        restart(&mut nodes, &load, node, HIGHWATER);
     }
+    type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize");
     let status = nodes.json(&["cluster", "upgrade", "status"]);
-    assert!(status["level"] == 4 && status["is_finalized"] == false && status["oldest_release"] == "0.4", "{status}");
-    assert!(type_in(&nodes, "doctor").stdout().contains("highwater cluster upgrade finalize"));
-    NEW_COMMANDS.iter().for_each(|command| assert_refused(&nodes, command, "highwater cluster upgrade finalize"));
+    assert!(status["level"] == 5 && status["is_finalized"] == true && status["oldest_release"] == "0.5", "{status}");
     let queue = Queue::open(&nodes.bootstrap(), "jobs");
-    assert_eq!(queue.try_configure(NEW_GROUP_CONFIG), Err(InvalidConfig));
-    // The cluster's first share group must not end the way back.
     queue.send(0..30);
     let mut member = Member::join(&queue, "worker");
     assert_eq!(member.take_all(30), deliveries(0..30, 1));
     member.settle(0..20, ACCEPT);
+    set_configs_again(&nodes);
+    let schedule = "topic create later --config highwater.schedule.target=jobs --config highwater.schedule.paused=true";
+    type_in(&nodes, schedule).assert_ok("topic create");
+    nodes.cli_with_input("produce later --delay 1s", "delayed").assert_ok("produce");
+    nodes.cli_with_input("schema register count - --format avro", r#""long""#).assert_ok("schema register");
+    type_in(&nodes, "tier sync").assert_ok("tier sync");
     force_snapshots(&nodes);
 
     for node in 1..=3 {
@@ -82,34 +56,145 @@ fn an_upgrade_under_load_can_be_undone_until_it_is_finalized() {
         } else {
             nodes.stop(node)
         }
-        // Releases up to 0.2.0 need the format to be the number 1, and print any other value.
-        let identity = fs::read_to_string(nodes.dir.join(format!("node-{node}/data/meta.json"))).expect("an identity");
-        let format = serde_json::from_str::<serde_json::Value>(&identity).expect("JSON")["version"].clone();
-        assert!(if node == 2 { format.to_string().contains("stop it with SIGTERM") } else { format == 1 }, "{format}");
-        restart(&mut nodes, node, LAST_RELEASE);
+        restart(&mut nodes, &load, node, LAST_RELEASE);
     }
     assert_eq!(queue.starts(), [20]);
-
-    for node in 1..=3 {
-        nodes.stop(node);
-        restart(&mut nodes, node, HIGHWATER);
-    }
-    assert!(type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 5"));
-    assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
-    queue.configure(NEW_GROUP_CONFIG);
-    for command in &NEW_COMMANDS[3..5] {
-        type_in(&nodes, command).assert_ok("a new feature");
-    }
-    nodes.stop(2);
-    nodes.binary = LAST_RELEASE.into();
-    nodes.start(2);
-    wait_for("the release refuses the directory, and says why", DEADLINE, || {
-        log_of(&nodes, 2).contains("this node needs Highwater 0.5 or later").then_some(())
+    assert!(type_in(&nodes, "schema show count").stdout().contains("long"));
+    // The topics have stored an empty target, which must not make them schedule topics.
+    assert_eq!(nodes.json(&["topic", "describe", "jobs"])["configs"]["highwater.schedule.target"], "");
+    assert_refused(&nodes, "produce jobs --delay 1s", "cannot delay records");
+    type_in(&nodes, "topic config set later highwater.schedule.paused=false").assert_ok("topic config set");
+    wait_for("the delayed record arrives", DEADLINE, || {
+        type_in(&nodes, "consume jobs --from-beginning --until-end").stdout().ends_with("29\ndelayed\n").then_some(())
     });
-    nodes.kill(2);
-    restart(&mut nodes, 2, HIGHWATER);
+    wait_for("the cluster has its bucket", DEADLINE, || type_in(&nodes, "tier sync").ok().then_some(()));
+    type_in(&nodes, "cluster restore --topic tiered --as restored --yes").assert_ok("cluster restore");
+    assert_eq!(nodes.json(&["topic", "describe", "restored"])["configs"]["highwater.schedule.paused"], "false");
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
+}
+
+mod variants {
+    use super::*;
+    use kafka_protocol::ResponseError::InvalidConfig;
+
+    /// `.ci/released 0.4.0` builds it.
+    const LEVEL_FOUR_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.0");
+    const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
+    const NEW_COMMANDS: [&str; 9] = [
+        "tier disable tiered",
+        "topic config set tiered highwater.tier.download=true",
+        "cluster restore --topic tiered --as copy --yes",
+        "broker config set default max.connections.per.ip.overrides=localhost:500",
+        "schema config set compatibility=FULL",
+        "topic config set t highwater.key.schema.validation=id",
+        "acl add alice may read subject common",
+        "topic create later --config highwater.schedule.target=jobs",
+        "group config set mailers highwater.share.backoff.ms=1000",
+    ];
+
+    #[test]
+    #[ignore = "slow: .ci/slow runs it"]
+    fn an_upgrade_from_level_four_can_be_undone_until_it_is_finalized() {
+        if !have(LEVEL_FOUR_RELEASE, &["--version"]) {
+            return;
+        }
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut nodes = FixedNodes::in_network(86, Path::new(LEVEL_FOUR_RELEASE), folder.path(), Format::Three);
+        let mut load = start_under_load(&mut nodes);
+
+        // Each release replays the journal of the other.
+        for node in 1..=3 {
+            nodes.kill(node);
+            restart(&mut nodes, &load, node, HIGHWATER);
+            if node < 3 {
+                assert_refused(&nodes, "cluster upgrade finalize", "node 3 runs release 0.4.0; upgrade it");
+            }
+        }
+        let status = nodes.json(&["cluster", "upgrade", "status"]);
+        assert!(
+            status["level"] == 4 && status["is_finalized"] == false && status["oldest_release"] == "0.4",
+            "{status}"
+        );
+        assert!(type_in(&nodes, "doctor").stdout().contains("highwater cluster upgrade finalize"));
+        NEW_COMMANDS.iter().for_each(|command| assert_refused(&nodes, command, "highwater cluster upgrade finalize"));
+        let queue = Queue::open(&nodes.bootstrap(), "jobs");
+        assert_eq!(queue.try_configure(NEW_GROUP_CONFIG), Err(InvalidConfig));
+        // The cluster's first share group must not end the way back.
+        queue.send(0..30);
+        let mut member = Member::join(&queue, "worker");
+        assert_eq!(member.take_all(30), deliveries(0..30, 1));
+        member.settle(0..20, ACCEPT);
+        set_configs_again(&nodes);
+        force_snapshots(&nodes);
+
+        for node in 1..=3 {
+            if node == 2 {
+                nodes.kill(node)
+            } else {
+                nodes.stop(node)
+            }
+            // Releases up to 0.2.0 need the format to be the number 1, and print any other value.
+            let identity =
+                fs::read_to_string(nodes.dir.join(format!("node-{node}/data/meta.json"))).expect("an identity");
+            let format = serde_json::from_str::<serde_json::Value>(&identity).expect("JSON")["version"].clone();
+            assert!(
+                if node == 2 { format.to_string().contains("stop it with SIGTERM") } else { format == 1 },
+                "{format}"
+            );
+            restart(&mut nodes, &load, node, LEVEL_FOUR_RELEASE);
+        }
+        assert_eq!(queue.starts(), [20]);
+        assert!(!nodes.json(&["topic", "describe", "jobs"])["configs"].to_string().contains("highwater.schedule"));
+
+        for node in 1..=3 {
+            nodes.stop(node);
+            restart(&mut nodes, &load, node, HIGHWATER);
+        }
+        assert!(type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 5"));
+        assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
+        queue.configure(NEW_GROUP_CONFIG);
+        for command in &NEW_COMMANDS[3..5] {
+            type_in(&nodes, command).assert_ok("a new feature");
+        }
+        nodes.stop(2);
+        nodes.binary = LEVEL_FOUR_RELEASE.into();
+        nodes.start(2);
+        wait_for("the release refuses the directory, and says why", DEADLINE, || {
+            log_of(&nodes, 2).contains("this node needs Highwater 0.5 or later").then_some(())
+        });
+        nodes.kill(2);
+        restart(&mut nodes, &load, 2, HIGHWATER);
+        load.finish();
+        assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
+    }
+}
+
+/// Starts a new cluster with some topics, and a producer that writes to the topic `t`.
+fn start_under_load(nodes: &mut FixedNodes) -> Load {
+    (1..=3).for_each(|node| nodes.start(node));
+    nodes.wait_whole();
+    type_in(nodes, &format!("topic create t --partitions {PARTITIONS}")).assert_ok("topic create");
+    type_in(nodes, "topic create jobs --partitions 1").assert_ok("topic create");
+    let tiered = "topic create tiered --partitions 1 --config remote.storage.enable=true";
+    wait_for("the cluster has its bucket", DEADLINE, || type_in(nodes, tiered).ok().then_some(()));
+    Queue::open(&nodes.bootstrap(), "tiered").send(0..5);
+    type_in(nodes, "tier sync").assert_ok("tier sync");
+    type_in(nodes, "balance off").assert_ok("balance off");
+    Load::start_slow(&nodes.bootstrap(), "t", PARTITIONS, Duration::from_millis(20))
+}
+
+fn restart(nodes: &mut FixedNodes, load: &Load, node: u16, binary: &str) {
+    nodes.binary = binary.into();
+    nodes.start(node);
+    load.wait_acked(200, DEADLINE);
+    wait_ready(nodes, node);
+}
+
+fn set_configs_again(nodes: &FixedNodes) {
+    for (kind, name) in [("topic", "jobs"), ("topic", "tiered"), ("group", "jobs:workers"), ("broker", "1")] {
+        config_round_trip::by_commands(&|arguments| nodes.cli(arguments), kind, name);
+    }
 }
 
 fn type_in(nodes: &FixedNodes, command: &str) -> Finished {
@@ -134,19 +219,18 @@ fn wait_ready(nodes: &FixedNodes, node: u16) {
 fn force_snapshots(nodes: &FixedNodes) {
     let has_snapshot = |node| nodes.dir.join(format!("node-{node}/data/metadata/snapshot")).exists();
     assert!(!(1..=3).any(has_snapshot));
-    let mut values = 6_000..;
-    wait_for("each node has a snapshot", DEADLINE, || {
-        for value in values.by_ref().take(20) {
-            let config = AlterableConfig::default().with_name(text("share.record.lock.duration.ms"));
-            let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE);
-            let resource = resource.with_configs(vec![config.with_value(Some(text(&(value + 20_000).to_string())))]);
-            let resources =
-                (0..500).map(|number| resource.clone().with_resource_name(text(&format!("group-{number}"))));
-            let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-            exchange(&nodes.kafka(1), 1, &request)?;
-        }
-        (1..=3).all(has_snapshot).then_some(())
-    });
+    // A snapshot follows 100,000 events, which are 200 of these requests.
+    for value in (26_000..26_400).take_while(|_| !(1..=3).all(has_snapshot)) {
+        let config = AlterableConfig::default().with_name(text("share.record.lock.duration.ms"));
+        let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE);
+        let resource = resource.with_configs(vec![config.with_value(Some(text(&value.to_string())))]);
+        let resources = (0..500).map(|number| resource.clone().with_resource_name(text(&format!("group-{number}"))));
+        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+        wait_for("the configs change", DEADLINE, || {
+            exchange(&nodes.kafka(1), 1, &request).filter(|response| response.responses[0].error_code == 0)
+        });
+    }
+    wait_for("each node has a snapshot", DEADLINE, || (1..=3).all(has_snapshot).then_some(()));
 }
 
 /// `RELEASED_BINARY=FILE cargo test --test integration a_link_waits -- --ignored`

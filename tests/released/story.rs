@@ -62,7 +62,6 @@ pub fn create_data(nodes: &mut FixedNodes) {
         consume(nodes, group, protocol);
     }
     nodes.cli(&["broker", "drain", "3"]).assert_ok("broker drain");
-    force_a_snapshot(nodes);
     // Stop and start a node, so that leaders change and logs contain more than one leader epoch.
     nodes.stop(1);
     produce(nodes, "orders", 3, "none", 6);
@@ -170,18 +169,6 @@ pub fn alter(nodes: &FixedNodes, kind: i8, resource: &str, name: &str, value: &s
     }
 }
 
-/// Changes a config 10,100 times, because a snapshot of the metadata is taken after 10,000 changes.
-fn force_a_snapshot(nodes: &FixedNodes) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async {
-        let mut connection = Connection::open(&nodes.kafka(1), "released", DEADLINE).await.expect("connected");
-        for n in 1..=10_100 {
-            let request = change(TOPIC, "compacted", "delete.retention.ms", &(86_400_000 + n % 2).to_string());
-            connection.call(1, &request, DEADLINE).await.expect("answered");
-        }
-    });
-}
-
 /// Adds a line for each config that was set, without the defaults.
 fn configs(nodes: &FixedNodes, kind: i8, node: u16, name: &str, lines: &mut BTreeSet<String>) {
     let resource = DescribeConfigsResource::default().with_resource_type(kind);
@@ -251,6 +238,8 @@ pub fn records_with(
 ) {
     config.set("bootstrap.servers", nodes.bootstrap()).set("group.id", "-").set("enable.partition.eof", "true");
     config.set("enable.auto.commit", "false").set("check.crcs", "true");
+    // Only an empty fetch shows the end of the partition.
+    config.set("fetch.wait.max.ms", "10");
     let consumer: BaseConsumer = config.create().expect("a consumer");
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("an offset");
@@ -326,10 +315,14 @@ pub fn json(nodes: &FixedNodes) -> BTreeSet<String> {
         &["consume", "orders", "--partition", "0", "--from-beginning", "--max", "1"],
         &["group", "reset-offsets", "shop", "--topic", "orders", "--to-earliest"],
     ];
-    let newer = if nodes.format >= Format::Two { &FORMAT_TWO_COMMANDS[..] } else { &[] };
+    let newer = [
+        (Format::Four, &super::format_four::COMMANDS[..]),
+        (Format::Three, &super::format_three::COMMANDS[..]),
+        (Format::Two, &FORMAT_TWO_COMMANDS[..]),
+    ];
+    let newer = newer.into_iter().filter(|(format, _)| nodes.format >= *format).flat_map(|(_, commands)| commands);
     let mut lines = BTreeSet::new();
-    let newest = if nodes.format >= Format::Three { &super::format_three::COMMANDS[..] } else { &[] };
-    for command in newest.iter().chain(newer).copied().chain(commands) {
+    for command in newer.copied().chain(commands) {
         if command[0] == "group" && command[1] == "reset-offsets" {
             // Offsets can be reset only in a group without members.
             members.clear();

@@ -1,0 +1,89 @@
+//! A feature level is closed once a release has shipped it, because a cluster at that level may return to that release.
+
+use super::cluster::{DEADLINE, FixedNodes};
+use super::format_three::{cli, json};
+use super::{released, surface, write_lines};
+use crate::config_round_trip::{assert_round_trip, listed};
+use crate::support::wait_for;
+use highwater::config::{broker, dynamic, group, topic};
+use highwater::metadata::levels::{Feature, Level};
+use highwater::metadata::needed_features::of_config;
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+fn last_release() -> PathBuf {
+    released().pop().expect("a release")
+}
+
+fn shipped_level() -> Level {
+    Level::of_release(&last_release().file_name().expect("a name").to_string_lossy())
+}
+
+fn shipped_lines(file: &str) -> BTreeSet<String> {
+    fs::read_to_string(last_release().join(file)).expect("lines").lines().map(String::from).collect()
+}
+
+#[test]
+fn the_features_of_shipped_levels_are_kept() {
+    let features = Feature::ALL.iter().filter(|feature| shipped_level().has(**feature));
+    let present: BTreeSet<String> = features.map(|feature| format!("{feature:?} = {}", feature.level())).collect();
+    if std::env::var_os("RELEASED").is_some() {
+        write_lines(&last_release().join("levels.txt"), &present);
+    }
+    assert_eq!(present, shipped_lines("levels.txt"), "a new feature needs a level above {}", shipped_level());
+}
+
+/// The metadata stores these configs, and the last release would not know them after a rollback.
+#[test]
+fn each_new_dynamic_config_has_a_new_level() {
+    let known = fs::read_to_string(last_release().join("configs.txt")).expect("lines");
+    let all = [("broker", broker::definitions()), ("topic", topic::definitions()), ("group", group::definitions())];
+    let names = all.iter().flat_map(|(resource, definitions)| definitions.iter().map(move |one| (resource, one.name)));
+    let stored = names.filter(|(resource, name)| **resource != "broker" || dynamic::is_dynamic(name));
+    let new = stored.filter(|(resource, name)| !known.contains(&format!("\n{resource} {name} = ")));
+    let ungated = new.filter(|(_, name)| of_config(name, "true").is_none_or(|feature| shipped_level().has(feature)));
+    assert_eq!(Vec::from_iter(ungated), [], "needed_features::of_config must name a level above {}", shipped_level());
+}
+
+#[test]
+fn new_stored_types_come_with_a_new_level() {
+    let mut new = surface::grpc();
+    new.retain(|line| line.starts_with("highwater.metadata."));
+    assert!(!new.is_empty(), "the descriptors include the stored messages");
+    new.extend(surface::layout());
+    let new = &(&new - &shipped_lines("grpc.txt")) - &shipped_lines("layout.txt");
+    assert!(new.is_empty() || Level::newest() > shipped_level(), "{new:#?} need a level above {}", shipped_level());
+}
+
+/// Checks on the data of 0.4.0 that programs can set the described configs again, and that neither they nor a link
+/// store a config of level 5.
+pub fn check_configs_at_level_four(nodes: &FixedNodes) {
+    assert_eq!(json(nodes, "cluster upgrade status")["level"], 4);
+    for command in [
+        "cluster upgrade finalize",
+        "topic create from-plain --partitions 1 --config highwater.schedule.target=",
+        "topic create from-schedule --config highwater.schedule.target=from-plain",
+    ] {
+        nodes.source_cli(&Vec::from_iter(command.split(' '))).assert_ok(command);
+    }
+    let run = |arguments: &[&str]| nodes.cli(arguments);
+    assert_round_trip(&nodes.bootstrap(), &run, "topic:archive group:workers broker:2");
+    json(nodes, "topic describe from-plain");
+    wait_for("the link says why it cannot copy the schedule", DEADLINE, || {
+        nodes.cli(&["mirror", "status", "old"]).stdout().contains("cluster upgrade finalize").then_some(())
+    });
+    assert!(!run(&["topic", "describe", "from-schedule"]).ok());
+    let topics = ["archive", "copy-archive", "from-plain"].map(|name| ("topic", name));
+    for (kind, name) in topics.into_iter().chain([("group", "workers"), ("broker", "2")]) {
+        for (key, config) in listed(&run, kind, name).iter().filter(|(_, config)| config["source"] == kind) {
+            let feature = of_config(key, config["value"].as_str().unwrap_or_default());
+            assert!(feature.is_none_or(|feature| Level(4).has(feature)), "{kind} {name} stores {key}");
+        }
+    }
+    let change = ["group", "config", "set", "workers", "highwater.share.order=key"];
+    assert!(run(&change).stderr().contains("cluster upgrade finalize"));
+    cli(nodes, "cluster upgrade finalize");
+    run(&change).assert_ok("a config of level 5");
+    json(nodes, "topic describe from-schedule");
+}

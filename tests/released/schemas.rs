@@ -1,0 +1,123 @@
+//! The schemas in the data of format 4. The snapshot has most of them, and the Raft log has later changes.
+
+use super::cluster::{DEADLINE, FixedNodes};
+use super::format_three::{cli, json};
+use super::story::create;
+use crate::support::wait_for;
+use std::collections::BTreeSet;
+
+/// The arguments of `schema register`, and the schema. The ids count from 1 in each context.
+const SCHEMAS: [(&str, &str); 10] = [
+    ("item.avsc --format avro", r#"{"type":"record","name":"Item","fields":[{"name":"name","type":"string"}]}"#),
+    (
+        "avro-value --format avro -r Item=item.avsc",
+        r#"{"type":"record","name":"Order","fields":[{"name":"item","type":"Item"}]}"#,
+    ),
+    ("item.proto --format protobuf", r#"syntax = "proto3"; message Item { string name = 1; }"#),
+    (
+        "protobuf-value --format protobuf -r item.proto=item.proto",
+        r#"syntax = "proto3"; import "item.proto"; message Order { Item item = 1; }"#,
+    ),
+    ("item.json --format json", r#"{"type":"object","properties":{"name":{"type":"string"}}}"#),
+    (
+        "json-value --format json -r item.json=item.json",
+        r#"{"type":"object","properties":{"item":{"$ref":"item.json"}}}"#,
+    ),
+    ("count --format avro", r#""int""#),
+    ("count --format avro", r#""long""#),
+    ("count --format avro", r#""float""#),
+    (":.eu:count --format avro", r#""boolean""#),
+];
+/// Each topic refuses records that do not fit its subject.
+const TOPICS: [&str; 3] = ["avro", "protobuf", "json"];
+const ORDER: &str = r#"{"item":{"name":"a book"}}"#;
+
+/// Returns the schema's id.
+fn register(nodes: &FixedNodes, arguments: &str, schema: &str) -> i64 {
+    let registered = nodes.cli_with_input(&format!("schema register {arguments} - -o json"), schema);
+    let registered: serde_json::Value = serde_json::from_str(&registered.assert_ok(arguments).stdout()).expect("JSON");
+    registered["id"].as_i64().expect("an id")
+}
+
+fn produce(nodes: &FixedNodes, topic: &str) {
+    nodes.cli_with_input(&format!("produce {topic} --subject {topic}-value"), ORDER).assert_ok("produce");
+}
+
+fn decoded(nodes: &FixedNodes, topic: &str) -> String {
+    cli(nodes, &format!("consume {topic} --from-beginning --until-end --decode")).stdout()
+}
+
+pub fn create_data(nodes: &FixedNodes) {
+    for (arguments, schema) in SCHEMAS {
+        register(nodes, arguments, schema);
+    }
+    cli(nodes, "schema delete count --version 1");
+    cli(nodes, "schema delete count --version 1 --permanent --yes");
+    cli(nodes, "schema delete count --version 2");
+    cli(nodes, "schema config set mode=READONLY --subject item.json");
+    cli(nodes, "acl add alice may read subject count");
+    for topic in TOPICS {
+        create(nodes, topic, 1, &["retention.ms=-1", "highwater.value.schema.validation=full"]);
+        produce(nodes, topic);
+    }
+}
+
+/// Changes the registry after the snapshot, and lets the other cluster copy it with a link.
+pub fn create_later_data(nodes: &FixedNodes) {
+    register(nodes, "late --format avro", r#""string""#);
+    register(nodes, "late --format avro", r#""bytes""#);
+    cli(nodes, "schema delete late --version 1");
+    cli(nodes, "schema config set compatibility=FULL --subject count");
+    let (source, url) = (nodes.bootstrap(), format!("http://{}", nodes.registry(1)));
+    let link = ["mirror", "create", "back", "--source", &source, "--topics", "avro", "--schemas", &url];
+    nodes.source_cli(&link).assert_ok("mirror create");
+    wait_copied(nodes, "late");
+}
+
+fn wait_copied(nodes: &FixedNodes, subject: &str) {
+    wait_for("the link copies the schema", DEADLINE, || {
+        nodes.source_cli(&["schema", "show", subject]).ok().then_some(())
+    });
+}
+
+pub fn state(nodes: &FixedNodes) -> BTreeSet<String> {
+    let mut lines = BTreeSet::from(TOPICS.map(|topic| format!("decoded {topic} = {:?}", decoded(nodes, topic))));
+    for subject in json(nodes, "schema list --deleted")["subjects"].as_array().expect("a list") {
+        let name = subject["subject"].as_str().expect("a name");
+        let shown = json(nodes, &format!("schema show {name}"));
+        for key in ["id", "guid", "format", "text", "versions", "references", "referenced_by", "registered_ms"] {
+            lines.insert(format!("subject {name} {key} = {}", shown.get(key).expect(key)));
+        }
+        lines.insert(format!(
+            "subject {name} sets {}",
+            json(nodes, &format!("schema config list --subject {name}"))["own"]
+        ));
+    }
+    for id in 1..=9 {
+        let shown = nodes.cli(&["schema", "show", "--id", &id.to_string(), "--raw"]);
+        lines.insert(format!("schema {id} = {:?}", shown.ok().then(|| shown.stdout())));
+    }
+    lines
+}
+
+/// Checks that validation, references, settings and ids still hold, and that the link copies a new schema.
+pub fn check_writes(nodes: &FixedNodes) {
+    let assert_refused = |command: &str, input: &str, reason: &str| {
+        let refused = nodes.cli_with_input(command, input);
+        assert!(!refused.ok() && refused.stderr().contains(reason), "{command}: {}", refused.stderr());
+    };
+    let newest = register(nodes, "late --format avro", r#""bytes""#);
+    assert!(newest > 100_000, "the recovery has skipped ids");
+    assert_eq!(register(nodes, "new --format avro", r#""double""#), newest + 1);
+    for (id, (arguments, schema)) in (1..=4).zip(SCHEMAS) {
+        assert_eq!(register(nodes, arguments, schema), id, "a known schema keeps its id");
+    }
+    for topic in TOPICS {
+        assert_refused(&format!("produce {topic}"), "plain text", "INVALID_RECORD");
+        produce(nodes, topic);
+        assert_eq!(Vec::from_iter(decoded(nodes, topic).lines()), [ORDER; 2]);
+    }
+    assert_refused("schema register count - --format avro", r#""double""#, "compatible");
+    assert_refused("schema delete item.avsc", "", "refer");
+    wait_copied(nodes, "new");
+}
