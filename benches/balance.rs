@@ -1,6 +1,6 @@
 //! Measures the balancer's planner with 200 brokers and 1,000,000 replicas.
 //!
-//! `cargo bench --bench balance`
+//! `cargo bench -p highwater-benches --bench balance`
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use highwater::controller::balance::planner::layout::{BrokerFacts, Layout, Mobility, PartitionFacts, Tolerance};

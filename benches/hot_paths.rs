@@ -1,7 +1,7 @@
 //! Measures the work of a produce request before it reaches the log: the checks of lengths, headers, CRC and records,
 //! and the decoding. Also measures the assignment of a large consumer group, which is computed under the group's lock.
 //!
-//! `cargo bench --bench hot_paths`
+//! `cargo bench -p highwater-benches --bench hot_paths`
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};

@@ -11,7 +11,6 @@
 
 pub mod direct;
 mod error;
-#[cfg(feature = "testing")]
 pub mod faults;
 mod file;
 pub mod file_system;
@@ -88,7 +87,7 @@ pub fn list(path: &Path) -> io::Result<Vec<Entry>> {
 
 /// Renames; durable only after [`sync_dir`] of the folders.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     faults::count_change(from)?;
     system().rename(from, to)
 }
@@ -111,7 +110,7 @@ pub fn rename_folder(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Removes a file; one that is not there is no error.
 pub fn remove_file(path: &Path) -> io::Result<()> {
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     faults::count_change(path)?;
     match system().remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
@@ -129,10 +128,10 @@ pub fn remove_dir_all(path: &Path) -> io::Result<()> {
 
 /// Makes the names in a folder durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
     let folder = system().open(path, Opening::ToRead).map_err(|error| open_failure(path, error))?;
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     faults::check(path, faults::Operation::Sync).and_then(|()| faults::count_change(path))?;
     folder.sync(SyncExtent::All)
 }

@@ -11,7 +11,7 @@ use super::window::Window;
 use flate2::bufread::MultiGzDecoder;
 use std::cell::Cell;
 use std::io::Read;
-use zstd::zstd_safe::DCtx;
+use zstd::zstd_safe::{DCtx, MAGIC_SKIPPABLE_MASK, MAGIC_SKIPPABLE_START, MAGICNUMBER, find_frame_compressed_size};
 
 /// The first bytes of `xerial`'s snappy streams, which Java clients write and expect. Two version numbers follow.
 pub(super) const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -69,6 +69,7 @@ impl Scratch {
             },
             Compression::Lz4 => Stream::Lz4(Blocks::open(bytes).map_err(|reason| malformed(codec, reason))?),
             Compression::Zstd => {
+                check_zstd_frames(bytes)?;
                 let context = self.zstd.get_or_insert_with(DCtx::create);
                 let mut decoder = zstd::stream::read::Decoder::with_context(bytes, context);
                 decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(|error| malformed(codec, error))?;
@@ -169,6 +170,18 @@ fn decompress_snappy(block: &[u8], window: &mut Window, left: usize, max: usize)
 
 fn cut_chunks() -> RecordError {
     malformed(Compression::Snappy, "the chunks are cut off")
+}
+
+/// Refuses frames in the formats before zstd 0.8. The library would decode them, but many consumers cannot.
+fn check_zstd_frames(mut bytes: &[u8]) -> Result<(), RecordError> {
+    while let Some(magic) = bytes.first_chunk().copied().map(u32::from_le_bytes) {
+        if magic != MAGICNUMBER && magic & MAGIC_SKIPPABLE_MASK != MAGIC_SKIPPABLE_START {
+            return Err(malformed(Compression::Zstd, "Unknown frame descriptor"));
+        }
+        // The decoder reports a frame that has no end.
+        bytes = find_frame_compressed_size(bytes).ok().and_then(|size| bytes.get(size..)).unwrap_or_default();
+    }
+    Ok(())
 }
 
 pub(super) fn malformed(codec: Compression, reason: impl std::fmt::Display) -> RecordError {

@@ -56,7 +56,6 @@ pub mod replay;
 pub mod request;
 pub mod status;
 pub mod survey;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod throttle;
 mod tiering;

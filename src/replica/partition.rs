@@ -310,7 +310,6 @@ impl Partition {
     }
 
     /// Lets tests of the room look at the log, and damage it.
-    #[cfg(any(test, feature = "testing"))]
     pub(super) fn lock_state(&self) -> parking_lot::MutexGuard<'_, PartitionState> {
         self.state.lock()
     }

@@ -1,4 +1,6 @@
 //! Helpers for tests: replicas over real logs, images made by hand, and batches as clients send them.
+//!
+//! No feature hides this module, because the tests would then compile all higher crates again. The linker drops it.
 #![cfg_attr(not(test), allow(dead_code, reason = "other crates use only some of these helpers"))]
 
 use super::config::{ReplicaConfig, log_config};

@@ -1,5 +1,9 @@
 //! Disk faults for tests, by folder: "the disk is full after n bytes", "every fdatasync fails", "the process ends after
 //! n changes".
+//!
+//! Every debug build looks for these faults, so that the unit tests need no second build of the broker. Only a test
+//! can inject one, and a release build never looks.
+#![cfg_attr(not(debug_assertions), allow(dead_code, reason = "a release build never looks for faults"))]
 
 use parking_lot::Mutex;
 use std::io;

@@ -1,7 +1,7 @@
 //! An open file, read and written at positions.
 
 use super::error::{is_unreadable, open_failure};
-#[cfg(feature = "testing")]
+#[cfg(debug_assertions)]
 use super::faults;
 use super::kernel::{Open, system};
 #[cfg(not(feature = "simulation"))]
@@ -9,7 +9,7 @@ use super::system::{Descriptor, FileSystem};
 use super::system::{Opening, SyncExtent};
 use std::io::{self, IoSlice};
 use std::path::Path;
-#[cfg(feature = "testing")]
+#[cfg(debug_assertions)]
 use std::path::PathBuf;
 
 /// The kernel takes at most this many slices in one vectored write (IOV_MAX).
@@ -32,14 +32,14 @@ pub enum Reach {
 #[derive(Debug)]
 pub struct File {
     inner: Open,
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     path: PathBuf,
 }
 
 impl File {
     /// Opens an existing file for reading and writing.
     pub fn open(path: &Path) -> io::Result<File> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(path, faults::Operation::Open).map_err(|error| open_failure(path, error))?;
         let inner = system().open(path, Opening::ToWrite);
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
@@ -48,7 +48,7 @@ impl File {
     /// As [`open`](Self::open), but only if the kernel has the whole path in memory. Every failure is `WouldBlock`,
     /// also that of Linux before 5.12, which cannot tell.
     pub fn open_cached(path: &Path) -> io::Result<File> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         for operation in [faults::Operation::ReadCached, faults::Operation::Open] {
             faults::check(path, operation).map_err(|_| io::ErrorKind::WouldBlock)?;
         }
@@ -91,7 +91,7 @@ impl File {
     /// Opens a file for reading and writing, creating it empty if it is not there. The name is durable only after
     /// [`sync_dir`](super::sync_dir) of its folder.
     pub fn open_or_create(path: &Path) -> io::Result<File> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(path, faults::Operation::Create)
             .and_then(|()| faults::count_change(path))
             .map_err(|error| open_failure(path, error))?;
@@ -99,11 +99,11 @@ impl File {
         Self::wrap(inner.map_err(|error| open_failure(path, error))?, path)
     }
 
-    #[cfg_attr(not(test), allow(unused_variables, reason = "tests remember the path to inject faults by it"))]
+    #[cfg_attr(not(debug_assertions), allow(unused_variables, reason = "only injected faults need the path"))]
     fn wrap(inner: Open, path: &Path) -> io::Result<File> {
         Ok(File {
             inner,
-            #[cfg(feature = "testing")]
+            #[cfg(debug_assertions)]
             path: path.to_path_buf(),
         })
     }
@@ -150,7 +150,7 @@ impl File {
     /// first that is not. `WouldBlock` if there is none, or if the file system cannot tell.
     pub fn read_cached_at(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
         use rustix::io::Errno;
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(&self.path, faults::Operation::ReadCached)?;
         let mut bytes = Vec::with_capacity(length);
         while bytes.len() < length {
@@ -220,9 +220,9 @@ impl File {
     /// Writes all slices one after the other, in as few system calls as the kernel allows. After an error some prefix
     /// of the bytes may be in the file.
     pub fn write_vectored_at(&self, mut slices: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::count_change(&self.path)?;
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         if let Some((fits, error)) = faults::cut_write(&self.path, slices.iter().map(|slice| slice.len()).sum()) {
             let bytes: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             self.inner.write(&[IoSlice::new(&bytes[..fits])], position)?;
@@ -246,7 +246,7 @@ impl File {
 
     /// Makes the bytes durable, and the metadata that is needed to find them again (fdatasync).
     pub fn sync_data(&self) -> io::Result<()> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(&self.path, faults::Operation::Sync).and_then(|()| faults::count_change(&self.path))?;
         self.inner.sync(SyncExtent::Data)
     }
@@ -263,14 +263,14 @@ impl File {
 
     /// Makes the bytes and all metadata durable (fsync).
     pub fn sync_all(&self) -> io::Result<()> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(&self.path, faults::Operation::Sync)?;
         self.inner.sync(SyncExtent::All)
     }
 
     /// Cuts the file, or lengthens it with zeros.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::count_change(&self.path)?;
         self.inner.set_len(length)
     }
@@ -291,7 +291,7 @@ impl File {
     /// cannot reserve, the file is only lengthened.
     pub fn preallocate(&self, position: u64, length: u64) -> io::Result<()> {
         use rustix::io::Errno;
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         faults::check(&self.path, faults::Operation::Preallocate)?;
         loop {
             match self.inner.allocate(position..position + length, false) {
@@ -353,7 +353,7 @@ impl File {
 /// Open `file` before the writes that matter. The call fails once for write-backs that failed on the file system since
 /// `file` was opened. Ask [`honours_syncfs`](super::file_system::honours_syncfs) first.
 pub fn sync_file_system(file: &File) -> io::Result<()> {
-    #[cfg(feature = "testing")]
+    #[cfg(debug_assertions)]
     faults::check(&file.path, faults::Operation::Sync).and_then(|()| faults::count_change(&file.path))?;
     file.inner.sync(SyncExtent::FileSystem)
 }
