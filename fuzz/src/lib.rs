@@ -13,6 +13,8 @@ pub mod log_recovery;
 mod logins;
 pub mod node_messages;
 pub mod records;
+#[cfg(test)]
+mod replay;
 pub mod requests;
 mod sample_log;
 pub mod schemas;
