@@ -168,7 +168,7 @@ impl rdkafka::consumer::ConsumerContext for QuietConsumer {}
 fn librdkafka_consumers_share_a_topic_and_rebalance() {
     let cluster = Cluster::start("rdgroup", 3, &["group.initial.rebalance.delay.ms=0"]);
     cluster.create_topic("s", 4, 3, &[]);
-    let mut load = crate::support::load::Load::start(&cluster.bootstrap(), "s", 4);
+    let mut load = crate::support::load::Load::start_slow(&cluster.bootstrap(), "s", 4, Duration::from_millis(200));
     let consumer = || -> BaseConsumer<QuietConsumer> {
         let consumer: BaseConsumer<_> = ClientConfig::new()
             .set("bootstrap.servers", cluster.bootstrap())

@@ -1,7 +1,7 @@
 //! Uses `highwater dev` as a person does: starts, kills, pauses and stops nodes, and makes mistakes.
 
 use crate::support::ports::Ports;
-use crate::support::{Cluster, HIGHWATER, run, wait_for};
+use crate::support::{Cluster, HIGHWATER, run, send_signal, wait_for};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -98,7 +98,7 @@ fn ctrl_c_stops_every_node_of_a_cluster_in_the_foreground() {
     assert!(ready.is_some(), "dev printed the address of the cluster");
     let pid: u32 = std::fs::read_to_string(folder.join("node-1/pid")).unwrap().trim().parse().unwrap();
     assert!(is_running(pid));
-    run("kill", &["-INT", &child.id().to_string()]).assert_ok("kill -INT");
+    send_signal("-INT", child.id()).assert_ok("kill -INT");
     std::thread::spawn(move || lines.for_each(drop));
     let status = wait_for("dev ended", DEADLINE, || child.try_wait().expect("waitable"));
     assert!(status.success(), "a clean stop: {status}");

@@ -1,6 +1,6 @@
 //! Each flag of each command has an effect, or is refused. The steps here try the flags that no story of a feature needs.
 
-use crate::support::{Cluster, HIGHWATER, shell};
+use crate::support::{Cluster, HIGHWATER, have, shell};
 use clap::CommandFactory;
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,6 +63,9 @@ fn each_flag_has_an_effect_or_is_refused() {
     let prelude = r#"set -e; cd "$4"; export PATH="${1%/*}:$PATH" HOME=$4 XDG_CONFIG_HOME=$4 HIGHWATER_ADMIN=$2 HIGHWATER_BOOTSTRAP=$3"#;
     let arguments = [HIGHWATER, &cluster.admin(1), &cluster.bootstrap(), home.path().to_str().expect("UTF-8")];
     for (command, words) in STEPS {
+        if command.contains("openssl") && !have("openssl", &["version"]) {
+            continue;
+        }
         let finished = shell(&format!("{prelude}; {}", command.trim_start_matches('!')), &arguments);
         let output = (finished.stdout() + &finished.stderr()).split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(finished.ok() != command.starts_with('!') && output.contains(words), "{command}: {output}");

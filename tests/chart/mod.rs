@@ -3,7 +3,7 @@
 mod can_stop;
 
 use crate::support::metrics::get;
-use crate::support::{Cluster, Finished, HIGHWATER, have, in_ci, run, shell, wait_for};
+use crate::support::{Cluster, Finished, HIGHWATER, have, run, shell, skip, wait_for};
 use std::time::Duration;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/highwater");
@@ -146,9 +146,7 @@ mod variants {
     /// Runs a story in namespaces of its own, so that its addresses, mounts and processes end with it.
     pub fn play(story: &str) {
         if run("id", &["-u"]).stdout().trim() != "0" {
-            assert!(!in_ci(), "the stories of the chart need root in CI");
-            eprintln!("\n*** SKIPPED: the stories of the chart make namespaces and need root ***\n");
-            return;
+            return skip("the stories of the chart need root for their namespaces");
         }
         if !have_helm() || !have("python3", &["-c", "import confluent_kafka"]) || !have("kcat", &["-V"]) {
             return;
@@ -162,37 +160,37 @@ mod variants {
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_release_is_updated_grown_and_shrunk_under_load() {
         play("life");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_secure_release_has_racks_users_and_load_balancers() {
         play("security");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn no_eviction_and_no_update_stops_a_node_that_is_needed() {
         play("failures");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_release_has_dedicated_controllers_and_several_disks() {
         play("dedicated");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn the_last_pod_with_a_volume_recovers_the_cluster() {
         play("recovery");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn one_node_grows_to_three_and_back() {
         play("one_node");
     }

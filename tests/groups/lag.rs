@@ -263,7 +263,7 @@ mod variants {
     use super::*;
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn the_doctor_finds_a_member_that_is_stuck_on_its_first_record() {
         let mut world = World::stuck("lag-doctor");
         let said = wait_for("the group has stood still for a minute", 3 * DEADLINE, || {

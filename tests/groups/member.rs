@@ -1,7 +1,7 @@
 //! One member of a group: runs a client program, and collects the lines that it prints.
 
 use super::history::{Line, MemberHistory};
-use crate::support::{run, wait_for};
+use crate::support::{send_signal, wait_for};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
@@ -145,7 +145,7 @@ impl Member {
 
     /// Sends a signal. With `-STOP` the member hangs, and with `-CONT` it goes on as if nothing had happened.
     pub fn signal(&self, signal: &str) {
-        run("kill", &[signal, &self.child.id().to_string()]).assert_ok(signal);
+        send_signal(signal, self.child.id()).assert_ok(signal);
     }
 
     /// Lets the member commit, leave the group and end.

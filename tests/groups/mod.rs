@@ -96,37 +96,37 @@ mod variants {
     use super::*;
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn librdkafka_by_range() {
         play(scenario::play, "rd-range", librdkafka, "range");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn librdkafka_by_the_consumer_protocol() {
         play(scenario::play, "rd-consumer", librdkafka, "consumer");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn java_cooperative() {
         play(scenario::play, "java-cooperative", java, "cooperative");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn franz_go_by_the_consumer_protocol() {
         play(scenario::play, "go-consumer", franz_go, "consumer");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_java_member_that_hangs_does_no_harm_when_it_wakes_by_the_consumer_protocol() {
         play(scenario::play_hung, "java-hung", java, "consumer");
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_librdkafka_group_changes_to_the_consumer_protocol_and_back() {
         play(scenario::play_migration, "rd-migration", librdkafka, "cooperative");
     }

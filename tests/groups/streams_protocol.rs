@@ -101,7 +101,7 @@ mod variants {
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn kafka_streams_4_4_restarts_as_a_static_member_and_describes_its_topology() {
         let program = || programs::java_with_streams("WordCount", "4.4.0");
         let Some(programs) = program().zip(program()) else { return };
@@ -124,7 +124,7 @@ mod variants {
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_streams_group_counts_exactly_once_with_standbys_while_instances_and_the_coordinator_are_killed() {
         if programs::java("WordCount").is_none() {
             return;
@@ -185,7 +185,7 @@ mod variants {
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_stopped_application_changes_to_a_streams_group_and_back_and_keeps_its_state() {
         if programs::java("WordCount").is_none() {
             return;

@@ -69,7 +69,7 @@ fn assert_same_records(kafka: &ApacheKafka, here: &Cluster) {
 }
 
 #[test]
-#[ignore = "starts three nodes of Apache Kafka"]
+#[ignore = "slow: .ci/slow runs it"]
 fn applications_move_from_kafka_under_load_and_lose_or_repeat_no_record() {
     let here = Cluster::start("moving", 3, &SMALL);
     let Some(mut kafka) = ApacheKafka::start(&here.dir, 3, None) else { return };
@@ -119,7 +119,7 @@ fn applications_move_from_kafka_under_load_and_lose_or_repeat_no_record() {
 }
 
 #[test]
-#[ignore = "starts a node of Apache Kafka"]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_3_is_copied_and_promoted() {
     let here = Cluster::start("moving-3", 1, &SMALL);
     let Some(kafka) = ApacheKafka::start(&here.dir, 1, Some("3.9.1")) else { return };

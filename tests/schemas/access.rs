@@ -2,10 +2,13 @@
 
 use super::shell::Shell;
 use crate::security::fixture::{Authority, Issuer, Nodes, Pem};
-use crate::support::{Cluster, run};
+use crate::support::{Cluster, have, run};
 
 #[test]
 fn a_subject_follows_the_acls_of_its_topic_and_changes_are_audited() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let cluster = Cluster::reserve("schemas-secure", 1);
     let (port, audit) = (cluster.port.to_string(), "highwater.admin.audit.file=audit.log");
     cluster.dev(&["--secure", "--detach", "--nodes", "1", "--port", &port, "--set", audit]).assert_ok("dev --secure");
@@ -44,6 +47,9 @@ fn a_subject_follows_the_acls_of_its_topic_and_changes_are_audited() {
 
 #[test]
 fn a_token_or_a_certificate_names_the_user() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let mut nodes = Nodes::new("schemas-logins", 1);
     let address = format!("127.0.0.1:{}", nodes.spare_port());
     nodes.tls().users(&["admin"]).oauth().acls().set("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/");

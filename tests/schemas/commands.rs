@@ -1,7 +1,7 @@
 //! `highwater schema`, `produce --subject` and `consume --decode`, and topics that refuse records.
 
 use super::shell::{ORDER, Shell};
-use crate::support::Cluster;
+use crate::support::{Cluster, have};
 
 #[test]
 fn a_person_registers_compares_configures_and_deletes_schemas() {
@@ -51,6 +51,9 @@ fn a_person_registers_compares_configures_and_deletes_schemas() {
 
 #[test]
 fn records_are_written_and_read_as_json_and_a_topic_refuses_those_that_do_not_fit() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let cluster = Cluster::start("schemas-records", 3, &[]);
     cluster.create_topic(
         "orders",

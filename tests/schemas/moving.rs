@@ -1,7 +1,7 @@
 //! Moves a registry with its ids: by `schema import` and `export`, and by a link.
 
 use super::shell::Shell;
-use crate::support::{Cluster, ports};
+use crate::support::{Cluster, have, ports};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -42,6 +42,9 @@ fn pair(name: &str) -> (Cluster, Cluster, Shell) {
 
 #[test]
 fn an_import_keeps_all_ids_and_an_export_brings_new_schemas_back() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let (_here, _other, shell) = pair("schemas-import");
     shell.play(&SOURCE);
     shell.write("login.properties", "basic.auth.user.info=a:secret\r\n");
@@ -80,6 +83,9 @@ fn an_import_keeps_all_ids_and_an_export_brings_new_schemas_back() {
 
 #[test]
 fn a_link_follows_a_registry_until_its_topics_are_promoted() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let (_here, _other, shell) = pair("schemas-link");
     shell.play(&SOURCE);
     shell.play(&[
@@ -114,6 +120,9 @@ fn a_link_follows_a_registry_until_its_topics_are_promoted() {
 
 #[test]
 fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let (_here, other, shell) = pair("schemas-topic");
     let spaced = r#"{ "type" : "string" }"#;
     let schema = |subject: &str, version: i32, id: i32, text: &str| {
@@ -156,6 +165,9 @@ fn a_link_replays_the_topic_of_a_registry_and_a_failover_opens_this_one() {
 
 #[test]
 fn a_copy_begins_its_ids_above_those_that_a_promoted_source_will_give_out() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let (_here, _other, shell) = pair("schemas-distance");
     shell.play(&[
         ("other post a long.avsc; highwater schema import $OTHER_URL; other highwater schema import $URL", ""),
@@ -165,6 +177,9 @@ fn a_copy_begins_its_ids_above_those_that_a_promoted_source_will_give_out() {
 
 #[test]
 fn a_link_keeps_a_schema_whose_version_number_the_source_uses_again() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let (_here, _other, shell) = pair("schemas-reused");
     let remove = "remove() { other rest DELETE /subjects/$1; other rest DELETE /subjects/$1?permanent=true; }";
     shell.write("env", remove);
@@ -216,6 +231,9 @@ fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {
 
 #[test]
 fn a_link_copies_a_registry_with_the_habits_of_karapace_and_stops_at_a_wiped_one() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let ((_here, other, shell), (listener, port), is_wiped) =
         (pair("schemas-odd"), ports::listen(), Arc::new(AtomicBool::new(false)));
     let flag = is_wiped.clone();

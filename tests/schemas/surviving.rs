@@ -1,7 +1,7 @@
 //! Restores and recoveries keep the schemas, and never give out an id that a client may have cached.
 
 use super::shell::Shell;
-use crate::support::Cluster;
+use crate::support::{Cluster, have};
 
 /// Returns a command that registers a schema, and fails unless its id has jumped.
 fn registers_far_above(file: &str) -> String {
@@ -10,6 +10,9 @@ fn registers_far_above(file: &str) -> String {
 
 #[test]
 fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_missed() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let bucket = tempfile::tempdir().unwrap();
     let sets =
         [&format!("highwater.tier.url={}", bucket.path().display()), "highwater.tier.checkpoint.interval.ms=3600000"];
@@ -44,6 +47,9 @@ fn a_restored_cluster_reads_its_records_and_skips_the_ids_that_the_checkpoint_mi
 
 #[test]
 fn a_recovered_cluster_has_its_schemas_and_skips_the_ids_that_the_survivor_missed() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let cluster = Cluster::start("schemas-recovery", 3, &[]);
     let shell = Shell::new(&cluster, None);
     shell.play(&[("post a order.avsc", r#""id":1"#)]);
@@ -64,6 +70,9 @@ fn a_recovered_cluster_has_its_schemas_and_skips_the_ids_that_the_survivor_misse
 
 #[test]
 fn two_returns_to_one_copy_of_the_directories_give_out_different_ids() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
     let cluster = Cluster::start("schemas-copy", 1, &[]);
     let (shell, data) = (Shell::new(&cluster, None), cluster.node_dir(1).join("data"));
     shell.play(&[("post a order.avsc", r#""id":1"#)]);

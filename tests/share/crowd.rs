@@ -25,7 +25,7 @@ fn fifty_workers_share_one_partition() {
 
 mod variants {
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn a_thousand_workers_share_one_partition() {
         super::play(1_000);
     }

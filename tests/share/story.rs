@@ -96,7 +96,7 @@ mod variants {
     use crate::support::programs;
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn java_4_4_works_through_a_queue() {
         super::play("java-4-4", programs::java_with_client("ShareWorker", "4.4.0"), &super::STEPS);
     }

@@ -1,5 +1,6 @@
 //! Runs an idempotent librdkafka producer as load, and checks afterwards that each acked record exists exactly once.
 
+use super::pace::{Pace, TRICKLE_PAUSE};
 use super::wait_for;
 use rdkafka::client::ClientContext;
 use rdkafka::config::ClientConfig;
@@ -60,9 +61,11 @@ impl ProducerContext for Context {
     }
 }
 
-/// A producer that writes 0, 1, 2 … to the partitions in turn, until it is stopped.
+/// A producer that writes 0, 1, 2 … to the partitions in turn, until it is stopped. It trickles between the waits for
+/// its acks; see [`Pace`].
 pub struct Load {
     pub acks: Arc<Acks>,
+    pace: Arc<Pace>,
     stop: Arc<AtomicBool>,
     /// The test has failed, so the producer gives up its records.
     is_abandoned: Arc<AtomicBool>,
@@ -143,6 +146,9 @@ impl Load {
         let (topic, stopped, counter) = (topic.to_string(), stop.clone(), sent.clone());
         let is_abandoned = Arc::new(AtomicBool::new(false));
         let abandoned = is_abandoned.clone();
+        // Keys and padding serve tests that wait for compaction or for new segments.
+        let pace = Arc::new(if keys.is_some() || header_bytes > 0 { Pace::steady() } else { Pace::on_demand() });
+        let own_pace = pace.clone();
         let thread = std::thread::spawn(move || {
             let mut next = 0u64;
             while !stopped.load(Ordering::SeqCst) {
@@ -166,7 +172,9 @@ impl Load {
                     Err((KafkaError::MessageProduction(_), _)) => std::thread::park_timeout(Duration::from_millis(5)),
                     Err((error, _)) => panic!("send: {error}"),
                 }
-                if next.is_multiple_of(20) {
+                if !own_pace.is_full(producer.in_flight_count()) {
+                    std::thread::park_timeout(TRICKLE_PAUSE);
+                } else if next.is_multiple_of(20) {
                     std::thread::park_timeout(pause);
                 }
             }
@@ -174,21 +182,26 @@ impl Load {
                 producer.flush(Duration::from_secs(90)).expect("everything sent is acked or failed within 90 s");
             }
         });
-        Load { acks, stop, is_abandoned, sent, thread: Some(thread) }
+        Load { acks, pace, stop, is_abandoned, sent, thread: Some(thread) }
     }
 
     /// Waits until `more` additional records are acked.
     pub fn wait_acked(&self, more: usize, deadline: Duration) {
         let target = self.acks.count() + more;
-        wait_for(&format!("{more} more acks"), deadline, || (self.acks.count() >= target).then_some(()));
+        self.wait_until(&format!("{more} more acks"), deadline, || self.acks.count() >= target);
     }
 
     /// Waits until each of the topic's partitions has an acked record. One partition's first batch can hold thousands.
     pub fn wait_acked_in(&self, partitions: i32, deadline: Duration) {
-        wait_for(&format!("acks of {partitions} partitions"), deadline, || {
+        self.wait_until(&format!("acks of {partitions} partitions"), deadline, || {
             let acked = self.acks.acked.lock().unwrap();
-            (0..partitions).all(|wanted| acked.values().any(|(partition, _)| *partition == wanted)).then_some(())
+            (0..partitions).all(|wanted| acked.values().any(|(partition, _)| *partition == wanted))
         });
+    }
+
+    /// Runs at the full rate until the condition holds.
+    fn wait_until(&self, what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) {
+        self.pace.full_during(|| wait_for(what, deadline, || condition().then_some(())));
     }
 
     /// Stops the load and waits for all outstanding acks. Returns the number of sent records.

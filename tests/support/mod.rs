@@ -4,12 +4,16 @@ pub mod connect;
 pub mod leaders;
 pub mod load;
 pub mod metrics;
+mod pace;
 pub mod ports;
 pub mod powered;
 pub mod process;
 pub mod programs;
 pub mod prometheus;
+mod skips;
 pub mod views;
+
+pub use skips::{have, skip};
 
 use ports::Ports;
 use std::path::{Path, PathBuf};
@@ -21,6 +25,11 @@ pub const HIGHWATER: &str = env!("CARGO_BIN_EXE_highwater");
 /// The broker session of tests that are not about failover, so that a stalled machine gets no broker fenced. A killed
 /// broker is still fenced at once.
 pub const LONG_SESSION_MS: &str = "9000";
+
+/// Most tests rely on replicas staying where they are, and need no fifty partitions in the internal topics. A test's own
+/// value replaces these. The stories of the manual run with the defaults.
+const USUAL_SETTINGS: [&str; 3] =
+    ["highwater.balance.enable=false", "offsets.topic.num.partitions=6", "transaction.state.log.num.partitions=6"];
 
 /// Waits until `condition` returns a value. Fails at the deadline, with `what` as the name of the awaited state.
 ///
@@ -36,30 +45,7 @@ pub fn wait_for<T>(what: &str, deadline: Duration, mut condition: impl FnMut() -
     }
 }
 
-/// Returns true if a missing tool must fail the test instead of skipping it.
-pub fn in_ci() -> bool {
-    std::env::var("CI").is_ok_and(|value| value == "true" || value == "1")
-}
-
-/// Returns whether a tool can be run. If not, prints that the test is skipped, or fails in CI.
-pub fn have(tool: &str, arguments: &[&str]) -> bool {
-    let found = Command::new(tool)
-        .args(arguments)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    assert!(
-        found || !in_ci(),
-        "{tool} {arguments:?} does not run here, and CI must not skip tests; install it with .ci/tools"
-    );
-    if !found {
-        eprintln!("\n*** SKIPPED: {tool} {arguments:?} does not run here; install it to run this test ***\n");
-    }
-    found
-}
-
-/// A dev cluster in the background. Dropping it stops the nodes and removes the folder. After a failed test the folder
+/// A dev cluster in the background. Dropping it kills the nodes and removes the folder. After a failed test the folder
 /// stays.
 pub struct Cluster {
     pub dir: PathBuf,
@@ -89,8 +75,7 @@ impl Cluster {
         let cluster = Cluster::reserve(name, nodes);
         let (count, port) = (nodes.to_string(), cluster.port.to_string());
         let mut arguments = vec!["dev", "--nodes", &count, "--port", &port, "--detach"];
-        // Most tests rely on replicas staying where they are. A later value replaces this one.
-        for set in [&["highwater.balance.enable=false"], sets].concat() {
+        for set in [&USUAL_SETTINGS, sets].concat() {
             arguments.extend(["--set", set]);
         }
         let racks = racks.join(",");
@@ -124,7 +109,7 @@ impl Cluster {
     /// Sends SIGTERM, and waits until the process has ended. Nobody may have reaped it by then.
     pub fn stop(&self, node: u16) {
         let pid = self.pid(node).expect("the node runs");
-        run("kill", &["-TERM", &pid.to_string()]).assert_ok("SIGTERM");
+        send_signal("-TERM", pid).assert_ok("SIGTERM");
         wait_for("the node stops", Duration::from_secs(90), || {
             let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
             stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z')).then_some(())
@@ -203,6 +188,10 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // A clean stop of all nodes at once takes seconds. `dev stop` then finds the nodes that a test has added.
+        for node in 1..=self.nodes {
+            let _ = self.dev(&["kill", &node.to_string()]);
+        }
         let _ = self.dev(&["stop"]);
         if std::thread::panicking() {
             eprintln!("the cluster's folder is kept: {}", self.dir.display());
@@ -272,6 +261,11 @@ pub fn shell(script: &str, arguments: &[&str]) -> Finished {
     let mut all = vec!["-c", script, "sh"];
     all.extend(arguments);
     run("sh", &all)
+}
+
+/// Sends a signal such as `-TERM` through the shell, because a small system has no program `kill`.
+pub fn send_signal(signal: &str, pid: impl ToString) -> Finished {
+    shell(r#"kill "$@""#, &[signal, &pid.to_string()])
 }
 
 pub fn python(script: &str, arguments: &[&str]) -> Finished {

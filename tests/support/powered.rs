@@ -174,7 +174,7 @@ impl PowerCutCluster {
 
     pub fn signal(&self, node: u16, signal: &str) {
         let child = self.running.get(&node).expect("the node runs");
-        assert!(Command::new("kill").args([signal, &child.id().to_string()]).status().expect("kill runs").success());
+        super::send_signal(signal, child.id()).assert_ok(signal);
     }
 
     /// Stops a node with SIGTERM, and waits until it has stopped cleanly.

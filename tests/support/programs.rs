@@ -56,29 +56,25 @@ pub fn node(script: &str) -> Option<Command> {
 
 /// Returns the command for a Go program, if Go is installed.
 pub fn go(program: &str) -> Option<Command> {
-    static BUILT: OnceLock<bool> = OnceLock::new();
-    let is_built = *BUILT.get_or_init(|| {
-        let have_go = have("go", &["version"]);
-        if have_go {
-            build("go");
-        }
-        have_go
-    });
-    is_built.then(|| Command::new(built().join("go").join(program)))
+    static BUILT: OnceLock<()> = OnceLock::new();
+    have("go", &["version"]).then(|| {
+        BUILT.get_or_init(|| build("go"));
+        Command::new(built().join("go").join(program))
+    })
 }
 
 /// Returns the command for a Java class from `tests/clients` or Kafka's jars, if a JDK and Maven are installed.
 pub fn java(class: &str) -> Option<Command> {
-    static CLASSPATH: OnceLock<Option<String>> = OnceLock::new();
+    static CLASSPATH: OnceLock<String> = OnceLock::new();
+    if !have("javac", &["-version"]) || !have("mvn", &["-version"]) {
+        return None;
+    }
     let classpath = CLASSPATH.get_or_init(|| {
-        if !have("javac", &["-version"]) || !have("mvn", &["-version"]) {
-            return None;
-        }
         build("java");
         let jars = std::fs::read_to_string(built().join("classpath")).expect("the build wrote it");
-        Some(format!("{}:{}", built().join("classes").display(), jars.trim()))
+        format!("{}:{}", built().join("classes").display(), jars.trim())
     });
-    Some(java_command(class, classpath.as_ref()?))
+    Some(java_command(class, classpath))
 }
 
 /// Like [`java`], with the jars of another release of Kafka and without the programs of `tests/clients`.

@@ -27,7 +27,7 @@ impl S3Server {
     pub fn start() -> Option<S3Server> {
         let installed = Path::new(env!("CARGO_TARGET_TMPDIR")).join("minio/bin/minio");
         let program = installed.to_str().filter(|_| installed.exists()).unwrap_or("minio");
-        if !have(program, &["--version"]) {
+        if !have(program, &["--version"]) || !have("curl", &["--version"]) {
             return None;
         }
         let (ports, directory) = (Ports::reserve(), tempfile::tempdir().expect("a directory"));

@@ -3,7 +3,7 @@
 use super::librdkafka::{COMMITTED, DEADLINE, assert_reads};
 use super::raw_producer::{Protocol, RawProducer};
 use super::wire::{Recipient, Wire, connect, exchange, receive, send};
-use crate::support::{Cluster, leaders, run, wait_for};
+use crate::support::{Cluster, leaders, send_signal, wait_for};
 use kafka_protocol::ResponseError::{self, *};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::*;
@@ -35,7 +35,7 @@ impl Paused {
         let others: Vec<_> = wire.bootstrap.split(',').filter(|other| *other != address).collect();
         let others = Wire { bootstrap: others.join(","), ..wire.clone() };
         let paused = Paused { pid: cluster.pid(node).expect("a running node").to_string(), streams, others };
-        run("kill", &["-STOP", &paused.pid]).assert_ok("the node is paused");
+        send_signal("-STOP", &paused.pid).assert_ok("the node is paused");
         wait_for("the other nodes lead everything", DEADLINE, || {
             let is_replaced = |other| {
                 let metadata = exchange(other, 12, &MetadataRequest::default().with_topics(None)).expect("metadata");
@@ -62,7 +62,7 @@ impl Paused {
 
 impl Drop for Paused {
     fn drop(&mut self) {
-        run("kill", &["-CONT", &self.pid]);
+        send_signal("-CONT", &self.pid);
     }
 }
 

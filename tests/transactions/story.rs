@@ -148,13 +148,13 @@ mod variants {
     use super::*;
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn java_with_the_consumer_protocol() {
         play("java-consumer", "consumer", || programs::java("Transactor"));
     }
 
     #[test]
-    #[ignore = ".ci/slow runs it"]
+    #[ignore = "slow: .ci/slow runs it"]
     fn librdkafka_with_the_classic_protocol() {
         play("rd-classic", "classic", || programs::python("transactor_librdkafka.py", "confluent_kafka"));
     }
