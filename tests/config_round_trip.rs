@@ -14,14 +14,12 @@ type Cli<'a> = &'a dyn Fn(&[&str]) -> Finished;
 fn all_described_configs_can_be_set_again() {
     let bucket = tempfile::tempdir().expect("a directory");
     let url = format!("highwater.tier.url={}", bucket.path().display());
-    // A resource below inherits each of the last three values, and could not have it as its own.
     let settings = [
         url.as_str(),
         "offsets.topic.num.partitions=1",
         "log.retention.hours=100",
         "log.local.retention.ms=7200000",
         "log.cleaner.min.compaction.lag.ms=60000",
-        "group.share.heartbeat.interval.ms=500",
     ];
     let (cluster, source) = (Cluster::start("round-trip", 1, &settings), Cluster::start("round-trip-source", 1, &[]));
     let cli = |arguments: &[&str]| cluster.cli(1, arguments);
@@ -31,11 +29,11 @@ fn all_described_configs_can_be_set_again() {
         format!("mirror create old --source {} --topics mirror", source.bootstrap()).as_str(),
         "topic create plain --partitions 1",
         "topic create schedule --config highwater.schedule.target=plain",
-        "topic create compacted --config cleanup.policy=compact --config max.compaction.lag.ms=1000",
-        "topic create tiered --config remote.storage.enable=true --config retention.ms=3600000",
+        "topic create compacted --config cleanup.policy=compact --config max.compaction.lag.ms=100000",
+        "topic create tiered --config remote.storage.enable=true --config retention.ms=7200000",
         "group config set ordered highwater.share.order=key errors.deadletterqueue.topic.name=dlq.jobs",
         "group reset-offsets reader --topic plain --to-earliest --execute",
-        "broker config set default log.cleanup.policy=compact,delete",
+        "broker config set default log.roll.ms=3600000",
         "topic describe mirror",
     ] {
         wait_for(command, DEADLINE, || type_in(command).ok().then_some(()));
@@ -45,14 +43,19 @@ fn all_described_configs_can_be_set_again() {
     by_commands(&cli, "broker", "default");
 
     let source_of = |name: &str| listed(&cli, "topic", "tiered").remove(name).expect("a config")["source"].take();
-    assert_eq!(source_of("segment.ms"), "topic", "a valid value becomes the topic's own");
-    assert_ne!(source_of("local.retention.ms"), "topic");
+    assert_eq!(source_of("local.retention.ms"), "topic", "an inherited value becomes the topic's own");
+    type_in("broker config set default log.cleanup.policy=compact").assert_ok("broker config set");
     for (command, reason) in [
+        // A conflict is refused even if one of its values is in force already. Dropping that value could lose records.
+        ("topic config set plain min.compaction.lag.ms=60000 max.compaction.lag.ms=1000", "compaction.lag.ms"),
+        (
+            "topic create s --config highwater.schedule.target=plain --config cleanup.policy=compact",
+            "cannot be compacted",
+        ),
         ("topic config set tiered local.retention.ms=7200001", "must not exceed"),
         ("topic config set schedule highwater.schedule.target=", "must keep"),
         ("topic config set plain highwater.schedule.target=tiered", "only a new topic"),
         ("produce plain --delay 1s", "cannot delay records"),
-        ("group config set reader share.heartbeat.interval.ms=501", "too low"),
         ("group redrive reader", "has no errors.deadletterqueue.topic.name"),
     ] {
         let refused = type_in(command);

@@ -58,7 +58,15 @@ fn check(
 ) -> Result<ConfigChange, IntentError> {
     match &change.resource {
         ConfigResource::ClientMetrics(_) => check_subscription(image, given, change, new_subscriptions),
-        ConfigResource::Topic(name) => check_topic(image, given, name, change.clone()),
+        ConfigResource::Topic(name) => {
+            let known = image.topic_by_name(name).ok_or(MetadataError::UnknownTopic)?;
+            let change =
+                normalise_each(change, |name, value| topic::normalise(name, value).map_err(|e| e.to_string()))?;
+            check_lags(image, &change)?;
+            check_tiering(image, given, &change)?;
+            schedules::check_change(image, known, own_after(image, &change))?;
+            Ok(change)
+        }
         ConfigResource::Broker(id) => {
             if !image.brokers.contains_key(id) {
                 return Err(MetadataError::UnknownBroker(*id).into());
@@ -91,34 +99,13 @@ fn check(
                     return Err(IntentError::InvalidRequest(message));
                 }
             }
-            check_group(image, given, change)
+            let given = &with_dynamic_bounds(image, given);
+            let change =
+                normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
+            group::SESSION_KEYS.into_iter().try_for_each(|keys| check_pair(image, given, &change, keys))?;
+            Ok(change)
         }
     }
-}
-
-pub(crate) fn check_topic(
-    image: &Image,
-    given: &BrokerConfigs,
-    name: &str,
-    change: ConfigChange,
-) -> Result<ConfigChange, IntentError> {
-    let known = image.topic_by_name(name).ok_or(MetadataError::UnknownTopic)?;
-    let change = normalise_each(change, |name, value| topic::normalise(name, value).map_err(|e| e.to_string()))?;
-    check_lags(image, &change)?;
-    check_tiering(image, given, &change)?;
-    schedules::check_change(image, known, own_after(image, &change))?;
-    Ok(change)
-}
-
-pub(crate) fn check_group(
-    image: &Image,
-    given: &BrokerConfigs,
-    change: ConfigChange,
-) -> Result<ConfigChange, IntentError> {
-    let given = &with_dynamic_bounds(image, given);
-    let change = normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
-    group::SESSION_KEYS.into_iter().try_for_each(|keys| check_pair(image, given, &change, keys))?;
-    Ok(change)
 }
 
 /// Adds the configs that were set for all brokers while they ran, such as the bounds of assignment intervals.

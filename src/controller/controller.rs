@@ -10,9 +10,7 @@ use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
 use super::voters::{VoterChanges, warn_of_remaining_vote};
-use super::{
-    access, configs, groups, isr_change, mirrors, moves, producer_ids, tiers, topics, unchanged_configs, unclean,
-};
+use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, tiers, topics, unclean};
 use futures::future::join_all;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -88,8 +86,7 @@ impl Controller {
     async fn carry_out(&self, intent: Intent) -> Result<(RaftIndex, IntentAnswer), ControllerError> {
         let image = self.quorum.image();
         match intent {
-            Intent::CreateTopics { mut topics, validate_only } => {
-                topics.iter_mut().for_each(|topic| unchanged_configs::trim_new_topic(&image, &self.config, topic));
+            Intent::CreateTopics { topics, validate_only } => {
                 self.commit_topics(&image, self.plan_topics(&image, topics, validate_only)).await
             }
             Intent::CreatePartitions { topics, validate_only } => {
@@ -98,8 +95,7 @@ impl Controller {
                 self.commit_topics(&image, plan).await
             }
             Intent::DeleteTopics { topics } => self.commit_results(&image, topics::delete(&image, topics)).await,
-            Intent::SetConfigs { mut changes, validate_only } => {
-                changes.iter_mut().for_each(|change| unchanged_configs::trim_change(&image, &self.config, change));
+            Intent::SetConfigs { changes, validate_only } => {
                 self.commit_results(&image, configs::plan(&image, &self.config.kafka, changes, validate_only)).await
             }
             Intent::AlterIsr { broker, epoch, proposals } => {

@@ -64,7 +64,6 @@ pub mod replica_states;
 mod schedules;
 mod tiers;
 pub mod topics;
-mod unchanged_configs;
 mod unclean;
 mod upgrade;
 mod voters;

@@ -68,7 +68,7 @@ pub(crate) fn check_change<'a>(
     }
 }
 
-pub(crate) fn target_in<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
+fn target_in<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
     own(TARGET.name()).filter(|target| !target.is_empty())
 }
 
@@ -80,7 +80,7 @@ fn check_plain<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), IntentEr
     }
 }
 
-pub(crate) fn check_policy<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), IntentError> {
+fn check_policy<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Result<(), IntentError> {
     match own(CLEANUP_POLICY.name()).is_some_and(|policy| policy.contains("compact")) {
         true => refuse(format!("a topic with {TARGET} cannot be compacted; compact its target instead")),
         false => Ok(()),
