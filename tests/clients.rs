@@ -97,6 +97,7 @@ fn kafka_python_shares_a_topic_in_a_group_and_rebalances() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_python_goes_on_while_a_node_is_killed() {
     if !have("python3", &["-c", "import kafka"]) {
         return;

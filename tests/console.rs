@@ -70,6 +70,7 @@ fn commands(cluster: &Cluster, script: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_visitor_reassigns_a_topic_and_removes_a_broker() {
     let _network = hold_network_still();
     let cluster = Cluster::start("console-moves", 4, &["highwater.balance.enable=false"]);
@@ -100,6 +101,7 @@ fn schemas_show_their_changes_and_records_are_decoded_filtered_and_sent() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_large_record_opens_and_downloads_whole() {
     let _network = hold_network_still();
     let cluster = Cluster::start("console-record", 2, &[]);
@@ -140,6 +142,7 @@ fn control_characters_in_names_are_escaped_on_pages_and_in_logs() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn figures_of_dead_nodes_are_unknown_and_not_zero() {
     let _network = hold_network_still();
     let cluster = Cluster::start("console-unknown", 3, &["offsets.topic.replication.factor=1"]);

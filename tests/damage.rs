@@ -185,6 +185,7 @@ fn a_consumer_gets_past_a_bad_sector_and_the_replica_is_repaired_in_place() {
 
 /// A write of a part of the last page fails too, so the replica must cut its log.
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_bad_sector_at_the_end_of_a_log_takes_no_folder_offline() {
     let (mut powered, load, victim) = with_bad_sector("bad-sector-last", 3, |bytes| (bytes - 1) / 4096);
     assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 1));

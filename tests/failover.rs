@@ -183,6 +183,7 @@ fn a_rolling_restart_under_load_shows_a_default_client_no_error() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_node_that_nobody_answers_stops_all_the_same() {
     let cluster = Cluster::start_for_failover("unanswered", 3, &[]);
     cluster.create_topic("t", PARTITIONS, 3, &[]);

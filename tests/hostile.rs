@@ -254,7 +254,17 @@ fn assert_serves(cluster: &Cluster) {
 }
 
 #[test]
+fn mutated_frames_leave_the_node_up() {
+    send_mutated_frames(FRAMES / 20);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_hundred_thousand_mutated_frames_leave_the_node_up_and_its_memory_flat() {
+    send_mutated_frames(FRAMES);
+}
+
+fn send_mutated_frames(count: usize) {
     let cluster = Cluster::start("hostile", 1, &["auto.create.topics.enable=false", "delete.topic.enable=false"]);
     cluster.create_topic("t", 1, 1, &[]);
     let corpus = corpus();
@@ -274,14 +284,14 @@ fn a_hundred_thousand_mutated_frames_leave_the_node_up_and_its_memory_flat() {
             sent.fetch_add(1, Ordering::Relaxed);
         }
     };
-    send(99, 5_000); // Fills caches and pools before the first measurement.
+    send(99, count / 20); // Fills caches and pools before the first measurement.
     let before = resident_kib(pid);
     std::thread::scope(|scope| {
         for thread in 0..8 {
-            scope.spawn(move || send(thread, FRAMES / 8));
+            scope.spawn(move || send(thread, count / 8));
         }
     });
-    assert!(sent.load(Ordering::Relaxed) >= FRAMES);
+    assert!(sent.load(Ordering::Relaxed) >= count);
     assert_eq!(cluster.pid(1), Some(pid));
     let after = resident_kib(pid);
     assert!(after < before + 96 * 1024, "memory grew from {before} KiB to {after} KiB (seed {seed})");
@@ -289,6 +299,7 @@ fn a_hundred_thousand_mutated_frames_leave_the_node_up_and_its_memory_flat() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn announced_bytes_take_no_memory_and_a_partial_frame_has_a_deadline() {
     let cluster = Cluster::start("announced", 1, &[]);
     cluster.create_topic("t", 1, 1, &[]);

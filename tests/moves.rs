@@ -88,6 +88,7 @@ fn fill(cluster: &Cluster, topic: &str) {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn replicas_move_under_load_with_the_target_killed_and_then_a_broker_is_removed() {
     let cluster = Cluster::start("moves", 4, &["follower.replication.throttled.rate=2000000"]);
     cluster.cli(1, &["topic", "create", "t", "--partitions", "4", "--replication-factor", "3"]).assert_ok("create");
@@ -210,6 +211,7 @@ fn replica_sets(cluster: &Cluster, topics: &[&str]) -> Vec<Vec<i64>> {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn cancelled_moves_are_undone_and_a_forced_removal_restores_the_copies() {
     let cluster = Cluster::start("cancel", 4, &["follower.replication.throttled.rate=1000000"]);
     let topics = ["t", "big"];

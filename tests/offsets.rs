@@ -234,6 +234,7 @@ fn a_silent_coordinator_leaves_doubt_only_about_changes() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn unused_offsets_expire_with_their_group() {
     let sets = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500", LAG_EVERY];
     let cluster = Cluster::start("expiry", 1, &sets);

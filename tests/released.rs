@@ -177,6 +177,7 @@ fn state(nodes: &FixedNodes) -> BTreeSet<String> {
 
 /// These archives hold the same addresses, so they cannot run side by side.
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn the_data_of_formats_one_to_three_opens() {
     released().iter().filter(|version| Format::of(version) < Format::Four).for_each(|version| open_data(version));
 }

@@ -64,6 +64,7 @@ fn a_node_can_stop_only_if_partitions_and_quorum_can_spare_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn nodes_that_fall_behind_fail_the_probe_but_one_stays_for_bootstrapping() {
     let cluster = Cluster::start_for_failover("fall-behind", 3, &["follower.replication.throttled.rate=1"]);
     let wait_for_probe = |path: &str, expected: [bool; 3]| {

@@ -2,6 +2,7 @@
 
 mod listings;
 
+use crate::support::programs::{have_go, have_java, have_node};
 use crate::support::{Cluster, HIGHWATER, have, run};
 use std::path::Path;
 
@@ -21,9 +22,9 @@ fn has_tools(page: &str, flags: &[&str]) -> bool {
     have("python3", &["--version"])
         && match page {
             "python" | "event-sourcing" => have("python3", &["-c", "import confluent_kafka"]),
-            "java" | "stream-processing" => have("javac", &["-version"]) && have("mvn", &["-version"]),
-            "go" => have("go", &["version"]),
-            "javascript" => have("npm", &["--version"]),
+            "java" | "stream-processing" => have_java(),
+            "go" => have_go(),
+            "javascript" => have_node(),
             // `cargo test` builds the examples, but `cargo test --test integration` does not.
             "rust" if !flags.contains(&"--cargo") => {
                 let program = Path::new(HIGHWATER).with_file_name("examples/exactly_once");
@@ -53,21 +54,25 @@ fn python() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn java() {
     run_page("java", 3, &[]);
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn go() {
     run_page("go", 3, &[]);
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn javascript() {
     run_page("javascript", 3, &[]);
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn rust() {
     run_page("rust", 3, &[]);
 }

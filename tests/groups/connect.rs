@@ -118,6 +118,7 @@ fn kafka_connect_copies_every_line_while_its_worker_and_its_coordinator_are_kill
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_source_of_kafka_connect_writes_each_line_exactly_once() {
     if programs::java("GroupMember").is_none() {
         return;

@@ -62,6 +62,7 @@ fn java() -> Option<Command> {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_python_by_range() {
     play(scenario::play, "py-range", kafka_python, "range");
 }
@@ -87,6 +88,7 @@ fn a_librdkafka_member_that_hangs_does_no_harm_when_it_wakes() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_java_group_changes_to_the_consumer_protocol_and_back() {
     play(scenario::play_migration, "java-migration", java, "cooperative");
 }

@@ -139,6 +139,7 @@ fn wait_running(app: &mut Process, times: usize) {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_streams_counts_words_at_least_once_and_restores_its_state_from_a_compacted_changelog() {
     if programs::java("WordCount").is_none() {
         return;

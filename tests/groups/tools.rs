@@ -43,6 +43,7 @@ fn described(finished: &Finished) -> BTreeMap<i32, (i64, i64, i64)> {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafkas_groups_command_lists_describes_resets_and_deletes() {
     if programs::java("GroupMember").is_none() {
         return;
@@ -159,6 +160,7 @@ fn members(finished: &Finished) -> Vec<(String, i32, String, i64)> {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafkas_admin_client_describes_the_quorum_and_changes_its_voters() {
     if programs::java("Quorum").is_none() {
         return;
@@ -206,6 +208,7 @@ fn sizes(cluster: &Cluster, topic: &str, broker: i64) -> BTreeMap<i64, i64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafkas_reassign_command_moves_partitions_with_a_throttle_and_reports_progress() {
     if programs::java("GroupMember").is_none() {
         return;

@@ -80,6 +80,7 @@ fn a_broker_is_not_drained_in_favour_of_one_that_refuses_records() {
 
 /// The free space does not show an exhausted quota, and no client writes.
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn the_canary_finds_a_disk_that_refuses_records_and_only_its_leaders_move() {
     let mut powered = PowerCutCluster::new("quota", 3);
     let (config, disks) =
@@ -125,6 +126,7 @@ fn a_broker_with_a_far_slower_disk_hands_its_leaderships_over() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_broker_that_keeps_crashing_is_named_and_leads_only_after_it_has_stayed_up() {
     let cluster = Cluster::start("crash-loop", 3, &[]);
     let alerts = Alerts::of(&cluster);
@@ -153,6 +155,7 @@ fn a_broker_whose_disk_hangs_under_load_loses_its_leaderships() {
 
 /// Synced appends stay in memory, so the broker goes on serving until one of them must reserve disk blocks.
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_broker_whose_flushes_hang_under_load_loses_its_leaderships() {
     hang_a_disk_under_load("sync", |cluster| {
         wait_for("all views show trouble", DEADLINE, || {
@@ -181,6 +184,7 @@ fn hang_a_disk_under_load(durability: &'static str, check_verdict: impl Fn(&Clus
 
 /// An idle disk that hangs counts as slow before its canary fails.
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_hanging_disk_that_has_lost_its_leaderships_keeps_no_only_copy() {
     let mut powered = PowerCutCluster::new("frozen-idle", 3);
     powered.start_all(Under::Shim);
@@ -194,6 +198,7 @@ fn a_hanging_disk_that_has_lost_its_leaderships_keeps_no_only_copy() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_hanging_disk_is_not_trusted_when_its_broker_returns_from_a_fence() {
     let mut powered = PowerCutCluster::new("frozen-fenced", 3);
     powered.start_all(Under::Shim);

@@ -20,6 +20,7 @@ fn clients_leave_a_broker_that_is_cut_off_from_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn clients_leave_a_broker_that_is_cut_off_from_the_controller() {
     cut_off("controller");
 }
@@ -46,6 +47,7 @@ fn assert_readable(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn the_last_broker_opens_again_while_the_others_are_silent() {
     let cluster = leave_one("pause");
     for is_closed in [true, false] {

@@ -64,6 +64,7 @@ fn a_node_without_a_quorum_shows_the_others_as_unknown_and_vanished_targets_rais
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn one_log_that_refuses_records_and_a_full_listener_are_critical() {
     let mut powered = PowerCutCluster::new("one-log", 1);
     powered.start_all(Under::Shim);
@@ -80,6 +81,7 @@ fn one_log_that_refuses_records_and_a_full_listener_are_critical() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn partitions_in_one_rack_and_a_broker_that_leads_all_are_found_and_mended_as_advised() {
     let cluster = Cluster::start_in("one-rack", 3, &[], &["a", "b", "a"]);
     cluster.create_topic("t", 30, 2, &[]);

@@ -3,6 +3,7 @@
 //! The script `run` beside this file does the work, so that it also runs without cargo.
 
 use crate::support::ports::Ports;
+use crate::support::programs::{have_go, have_java, have_node, have_pip};
 use crate::support::{HIGHWATER, have, run};
 
 fn check(what: &str, more: &[&str]) {
@@ -12,8 +13,9 @@ fn check(what: &str, more: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_newcomer_gets_from_the_wheel_to_a_killed_node_and_back() {
-    if have("python3", &["-c", "import ensurepip"]) {
+    if have("python3", &["-c", "import ensurepip, tomllib, wheel"]) {
         let ports = Ports::reserve();
         check("wheel", &[&ports.first.to_string()]);
     }
@@ -21,28 +23,30 @@ fn a_newcomer_gets_from_the_wheel_to_a_killed_node_and_back() {
 
 #[test]
 fn the_pytest_fixture_of_the_wheel_passes_its_tests_and_the_example() {
-    if have("python3", &["-m", "pip", "--version"]) {
+    if have("python3", &["-c", "import tomllib, wheel"]) && have_pip() {
         check("pytest", &[]);
     }
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn the_junit_example_survives_a_failover() {
-    if have("javac", &["-version"]) && have("mvn", &["-version"]) {
+    if have_java() {
         check("junit", &[]);
     }
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn the_go_example_survives_a_failover() {
-    if have("go", &["version"]) {
+    if have_go() {
         check("go", &[]);
     }
 }
 
 #[test]
 fn the_node_example_survives_a_failover() {
-    if have("npm", &["--version"]) {
+    if have_node() {
         check("node", &[]);
     }
 }

@@ -24,6 +24,7 @@ fn promote(here: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn leaders_die_on_both_sides_and_the_link_is_reversed_twice() {
     let (east, west) = (Cluster::start("engine-east", 3, &SMALL), Cluster::start("engine-west", 3, &SMALL));
     east.create_topic("t", PARTITIONS, 3, &[]);

@@ -93,6 +93,7 @@ fn the_table_has_every_flag() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn each_flag_changes_the_outcome_of_its_command() {
     let east = Cluster::start("flags-east", 1, &[&SMALL[..], &WITH_ACLS].concat());
     let west = Cluster::start("flags-west", 1, &SMALL);

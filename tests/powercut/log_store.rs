@@ -186,6 +186,7 @@ async fn a_power_cut_while_the_log_is_purged_leaves_a_store_that_opens() {
 
 /// Appends a MiB at a time, as a follower does that was away, after a purge of old entries.
 #[tokio::test]
+#[ignore = "slow: .ci/slow runs it"]
 async fn a_power_cut_while_a_follower_catches_up_leaves_a_store_that_opens() {
     let plan = format!("purge 100 {}", "append 256 ".repeat(4));
     Disk::new(3_900).cut_at_each_moment(1_000, &plan, 2 * super::stride()).await;

@@ -152,6 +152,7 @@ fn a_link_copies_a_schedule_and_hands_it_over_with_its_target() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn many_records_arrive_once_although_each_node_is_killed() {
     let cluster = Cluster::start("delays-failover", 3, &SETTINGS);
     cluster.create_topic("jobs", 1, 3, &[]);

@@ -12,6 +12,7 @@ fn example(language: &str) -> &'static str {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_secure_dev_cluster_serves_the_commands_and_restarts() {
     let place = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::reserve("dev-secure", 3);

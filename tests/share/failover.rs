@@ -91,6 +91,7 @@ fn a_fetch_outlasts_a_slow_write(cluster: &Cluster, coordinator: u16, queue: &Qu
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn workers_go_on_while_leaders_and_coordinators_die() {
     let cluster = start_cluster("share-failover", 3, &[STEADY_LEADERS]);
     let mut workers = Worker::start_all(&cluster);

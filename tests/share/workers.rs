@@ -34,12 +34,14 @@ const SETTINGS: [&str; 6] = [
 ];
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn java() {
     let (worker, sender, reader) = ("JobWorker", "JobSender", "PlainReader");
     run(Client { name: "java", program: programs::java, worker, sender, reader, renews: true });
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn franz_go() {
     let (worker, sender, reader) = ("job-worker", "job-sender", "reader");
     run(Client { name: "go", program: programs::go, worker, sender, reader, renews: true });

@@ -19,6 +19,24 @@ fn build(what: &str) {
     run("sh", &[script.to_str().expect("utf-8 path"), what, folder.to_str().expect("utf-8 path")]).assert_ok(what);
 }
 
+/// pip installs into another environment from 22.3 on.
+pub fn have_pip() -> bool {
+    have("python3", &["-c", "import pip; assert [int(n) for n in pip.__version__.split('.')[:2]] >= [22, 3]"])
+}
+
+/// Go refuses a module that needs a newer release.
+pub fn have_go() -> bool {
+    have("go", &["list", "-C", "tests/clients/go", "-m"])
+}
+
+pub fn have_node() -> bool {
+    have("npm", &["--version"]) && have("node", &["-e", "assert(parseInt(process.versions.node) >= 18)"])
+}
+
+pub fn have_java() -> bool {
+    have("javac", &["--release", "17", "-version"]) && have("mvn", &["-version"])
+}
+
 /// Returns the command for a Python program, if the module that it needs is installed.
 pub fn python(script: &str, module: &str) -> Option<Command> {
     if !have("python3", &["-c", &format!("import {module}")]) {
@@ -36,7 +54,7 @@ pub fn faust() -> Option<Command> {
 
 /// Returns the command for a Python program whose directory has its own `requirements.txt`, if pip is installed.
 pub fn in_environment(directory: &str, script: &str) -> Option<Command> {
-    have("python3", &["-m", "pip", "--version"]).then(|| {
+    have_pip().then(|| {
         build(directory);
         let mut command = Command::new(built().join(directory).join("bin/python"));
         command.arg(clients().join(directory).join(script));
@@ -46,7 +64,7 @@ pub fn in_environment(directory: &str, script: &str) -> Option<Command> {
 
 /// Returns the command for a JavaScript program, if npm is installed.
 pub fn node(script: &str) -> Option<Command> {
-    have("npm", &["--version"]).then(|| {
+    have_node().then(|| {
         build("node");
         let mut command = Command::new("node");
         command.arg(clients().join("node").join(script)).env("NODE_PATH", built().join("node/node_modules"));
@@ -57,7 +75,7 @@ pub fn node(script: &str) -> Option<Command> {
 /// Returns the command for a Go program, if Go is installed.
 pub fn go(program: &str) -> Option<Command> {
     static BUILT: OnceLock<()> = OnceLock::new();
-    have("go", &["version"]).then(|| {
+    have_go().then(|| {
         BUILT.get_or_init(|| build("go"));
         Command::new(built().join("go").join(program))
     })
@@ -66,7 +84,7 @@ pub fn go(program: &str) -> Option<Command> {
 /// Returns the command for a Java class from `tests/clients` or Kafka's jars, if a JDK and Maven are installed.
 pub fn java(class: &str) -> Option<Command> {
     static CLASSPATH: OnceLock<String> = OnceLock::new();
-    if !have("javac", &["-version"]) || !have("mvn", &["-version"]) {
+    if !have_java() {
         return None;
     }
     let classpath = CLASSPATH.get_or_init(|| {

@@ -27,6 +27,7 @@ fn failed_uploads_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn deleted_records_leave_a_store_that_takes_no_checkpoint() {
     let Some(s3) = S3Server::start() else { return };
     let cluster = start("tier-full", 1, &s3.settings(), &[]);

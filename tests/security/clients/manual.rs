@@ -37,6 +37,7 @@ fn the_quick_start_and_all_written_settings_files_work() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_streams_runs_exactly_once_with_the_listed_rights() {
     if programs::java("WordCount").is_none() {
         return;
@@ -64,6 +65,7 @@ fn kafka_streams_runs_exactly_once_with_the_listed_rights() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn kafka_connect_runs_exactly_once_with_the_listed_rights() {
     if programs::java("Login").is_none() {
         return;
