@@ -1,0 +1,87 @@
+# shellcheck shell=bash
+# Sourced by .ci/slow and .ci/run: the long checks, and their slices.
+
+# These parts take a few minutes each, so each slice has one of them.
+short_parts=(chaos-queue properties chaos-link rustdoc chaos-tier features failovers)
+# These parts compile the broker again or run for long.
+long_parts=(tests full-load bugs seeds install chaos-bugs fuzz older-release image targets)
+# shellcheck disable=SC2034 # .ci/slow reads it.
+all_parts=("${short_parts[@]}" "${long_parts[@]}")
+slices=14
+
+# These two tests need a build of their own, so they are parts by themselves.
+image_test=the_image_compiles_by_the_command_of_the_readme
+older_release_test=an_upgrade_from_level_four_can_be_undone_until_it_is_finalized
+
+# Each change must open the data of all releases, so every slice has this test.
+formats_test=the_data_of_formats_one_to_three_opens
+
+# Prints the names of the other tests that are marked as slow. The harness cannot select tests by that reason.
+slow_tests() {
+  git grep -lz '#\[ignore = "slow' -- 'tests/*.rs' |
+    xargs -0 sed -n '/#\[ignore = "slow/,/fn /s/.*fn \([a-z0-9_]*\)(.*/\1/p' |
+    grep -vxF -e "$image_test" -e "$older_release_test"
+}
+
+# Runs the ignored tests whose names are on the standard input. They are heavy, so fewer run side by side.
+run_ignored() {
+  local ignored name found tests=()
+  ignored=$(cargo test --locked --quiet -- --ignored --list </dev/null | sed -n 's/: test$//p')
+  while read -r name; do
+    found=$(grep "::$name\$" <<<"$ignored") || { echo "no ignored test is named $name" && return 1; }
+    mapfile -t -O "${#tests[@]}" tests <<<"$found"
+  done
+  [ "${#tests[@]}" != 0 ]
+  RUST_TEST_THREADS=$(($(nproc) + 1)) cargo test --locked --test integration -- --ignored --exact "${tests[@]}"
+}
+
+play_part() { # NAME
+  step "slow part: $1"
+  case $1 in
+    tests) slow_tests | FULL_LOAD=1 run_ignored ;;
+    failovers) FULL_LOAD=1 RUST_TEST_THREADS=$(nproc) cargo test --locked --test integration -- failover:: quorum:: ;;
+    full-load) FULL_LOAD=1 RUST_TEST_THREADS=$(nproc) cargo test --locked --test integration ;;
+    chaos-queue) chaos single --workloads queue ;;
+    chaos-link) chaos link ;;
+    chaos-tier) chaos tier ;;
+    properties)
+      echo "PROPTEST_RNG_SEED=$(seed)"
+      PROPTEST_RNG_SEED=$(seed) cargo test --locked --lib
+      PROPTEST_RNG_SEED=$(seed) cargo test --locked --lib -p chaos-checker -p powercut
+      ;;
+    rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps ;;
+    # Notices soon that the parts `chaos-bugs` and `targets` no longer compile.
+    features) cargo clippy --locked --test integration --features chaos-bugs,portable -- -D warnings ;;
+    bugs)
+      build_simulator
+      simulate bugs
+      ;;
+    seeds)
+      build_simulator
+      simulate plans tests/simulation/plans/*.toml --count 5
+      simulate seeds --minutes 5
+      ;;
+    install) echo "this installs the last commit, without later edits" && .ci/install ;;
+    chaos-bugs)
+      # This proves the power cuts of the tests on real processes.
+      FULL_LOAD=1 cargo test --locked --features chaos-bugs --test integration bugs::
+      # No later test may find the binary with the bugs.
+      rm "$CARGO_TARGET_DIR/debug/highwater"
+      ;;
+    fuzz) .ci/fuzz ;;
+    older-release)
+      .ci/released 0.4.0
+      run_ignored <<<"$older_release_test"
+      ;;
+    image) run_ignored <<<"$image_test" ;;
+    targets) .ci/targets ;;
+    *) return 2 ;;
+  esac
+}
+
+# All slices together play each slow test and each short part.
+play_slice() { # NUMBER
+  step "slow tests of slice $1; \`.ci/slow $1\` repeats the slice"
+  { slow_tests | sed -n "$(($1 + 1))~${slices}p" && echo "$formats_test"; } | run_ignored
+  play_part "${short_parts[$1 % ${#short_parts[@]}]}"
+}
