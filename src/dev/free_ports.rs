@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const PORTS_DEADLINE: Duration = Duration::from_secs(2);
+const PORTS_DEADLINE: Duration = Duration::from_secs(5);
 /// Chosen ports begin here. They stay below 32768, because the kernel gives higher ones to outgoing connections, which
 /// could take the port of a node that is down.
 const FIRST_CHOICE: u16 = 10_000;

@@ -74,9 +74,12 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
         output::note("the old cluster was secure, but the new one is open; for a secure one, give --fresh --secure");
     }
     let was_secure = held.as_ref().is_some_and(|held| held.secure);
+    let is_restart = held.is_some();
     let mut file = combine_settings(wanted, held)?;
     let _reserved = if file.port == ANY_PORT { free_ports::choose(&mut file).await? } else { Vec::new() };
-    free_ports::check(&file, file.ids()).await?;
+    for node in file.ids() {
+        if is_restart { free_ports::wait(&file, node).await? } else { free_ports::check(&file, [node]).await? }
+    }
     // All refusals come before --fresh removes anything.
     anyhow::ensure!(
         file.disks.is_none() || !folder.root.to_string_lossy().contains(','),
