@@ -59,6 +59,7 @@ play_part() { # NAME
     seeds)
       build_simulator
       simulate plans tests/simulation/plans/*.toml --count 5
+      simulate seeds --from 21 --count 20
       simulate seeds --minutes 5
       ;;
     install) echo "this installs the last commit, without later edits" && .ci/install ;;
