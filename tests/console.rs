@@ -90,7 +90,7 @@ fn schemas_show_their_changes_and_records_are_decoded_filtered_and_sent() {
         ORDER.replace(r#""shop","#, &format!(r#""shop","doc":{},"#, serde_json::json!(HTML))),
     );
     shell.play(&[
-        (r#"highwater schema register "$(cat html)" long.avsc; post orders-value order.avsc"#, ""),
+        (r#"highwater schema register "$(cat html)" long.avsc; highwater schema register orders-value order.avsc"#, ""),
         ("highwater schema register orders-value documented.avsc", "version 2"),
         (
             r#"printf '{"id": %s, "customer": {"age": %s}}\n' 1 17 2 40 | highwater produce orders -s orders-value"#,
