@@ -90,7 +90,11 @@ fn ask(cluster: &Cluster, node: u16, words: &str) -> Value {
 }
 
 fn assert_refused(cluster: &Cluster, words: &str, reason: &str) {
-    let finished = txn(cluster, 1, words);
+    // A busy broker may get no timely confirmation from the controller, and then asks for another try.
+    let finished = wait_for(words, DEADLINE, || {
+        Some(txn(cluster, 1, words))
+            .filter(|finished| !finished.stderr().contains("cannot confirm the current leaders"))
+    });
     assert!(!finished.ok() && finished.stderr().contains(reason), "txn {words}: {}", finished.stderr());
 }
 
