@@ -4,10 +4,14 @@ use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under};
 use crate::support::{have, wait_for};
 use powercut::Fault;
-use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication, TopicResult};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaResult;
+use rdkafka::error::RDKafkaErrorCode::{
+    self, InvalidPartitions, RequestTimedOut, TopicAlreadyExists, UnknownTopicOrPartition,
+};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::fs::File;
@@ -283,16 +287,23 @@ async fn change_metadata(admin: &AdminClient<DefaultClientContext>, names: &[Str
         .iter()
         .map(|name| NewTopic::new(name, 1, TopicReplication::Fixed(replicas)).set("retention.ms", "86400000"))
         .collect();
-    for created in admin.create_topics(&topics, &options).await.expect("answered") {
-        created.expect("created");
-    }
+    until_done(TopicAlreadyExists, async || admin.create_topics(&topics, &options).await).await;
     let grown: Vec<NewPartitions<'_>> = names.iter().map(|name| NewPartitions::new(name, 2)).collect();
-    for grown in admin.create_partitions(&grown, &options).await.expect("answered") {
-        grown.expect("grown");
+    until_done(InvalidPartitions, async || admin.create_partitions(&grown, &options).await).await;
+    until_done(UnknownTopicOrPartition, async || admin.delete_topics(&names, &options).await).await;
+}
+
+/// Repeats a change whose outcome an election has left unknown. Only a repetition may get the error `done_before`.
+async fn until_done(done_before: RDKafkaErrorCode, change: impl AsyncFn() -> KafkaResult<Vec<TopicResult>>) {
+    for attempt in 0..3 {
+        let errors = change().await.expect("answered").into_iter().filter_map(Result::err);
+        let errors = Vec::from_iter(errors.filter(|(_, code)| attempt == 0 || *code != done_before));
+        if errors.is_empty() {
+            return;
+        }
+        assert!(errors.iter().all(|(_, code)| *code == RequestTimedOut), "{errors:?}");
     }
-    for deleted in admin.delete_topics(&names, &options).await.expect("answered") {
-        deleted.expect("deleted");
-    }
+    panic!("the change has timed out three times");
 }
 
 /// Sends one record to a partition. Returns the error that the client gets, if any.
