@@ -53,7 +53,8 @@ fn the_factor_changes_evenly_with_the_fewest_moves_and_keeps_a_whole_copy() {
         before = after;
     }
 
-    cluster.create_topic("lost", 1, 1, &[]);
+    cluster.create_topic("lost", 1, 1, &["min.insync.replicas=1"]);
+    assert!(reassign(&cluster, "lost", "3 --dry-run").assert_ok("a plan").stdout().contains("need only one replica"));
     cluster.cli(1, &["topic", "reassign", "lost", "--replicas", "3,4"]).assert_ok("reassign");
     cluster.kill(4);
     wait_for("broker 4 is out of sync", DEADLINE, || {

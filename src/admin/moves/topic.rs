@@ -116,6 +116,9 @@ fn remark(image: &Image, topic: &str, from: usize, to: usize) -> Option<String> 
         }
         _ if after == to => Some(format!("Writes with acks=all will need all {to} replicas; see min.insync.replicas.")),
         _ if after != before => Some(format!("The minimum of in-sync replicas changes from {before} to {after}.")),
+        3.. if after == 1 => {
+            Some("Writes with acks=all will still need only one replica; see min.insync.replicas.".into())
+        }
         _ => None,
     }
 }
