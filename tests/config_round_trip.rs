@@ -44,7 +44,14 @@ fn all_described_configs_can_be_set_again() {
 
     let source_of = |name: &str| listed(&cli, "topic", "tiered").remove(name).expect("a config")["source"].take();
     assert_eq!(source_of("local.retention.ms"), "topic", "an inherited value becomes the topic's own");
-    type_in("broker config set default log.cleanup.policy=compact").assert_ok("broker config set");
+    let compact_by_default =
+        || type_in("broker config set default log.cleanup.policy=compact").assert_ok("set").stderr();
+    assert!(compact_by_default().contains("`highwater broker config unset 1 log.cleanup.policy`"));
+    type_in("broker config unset 1 log.cleanup.policy").assert_ok("broker config unset");
+    assert_eq!(compact_by_default(), "");
+    type_in("topic create later --config highwater.schedule.target=plain").assert_ok("topic create");
+    assert_eq!(listed(&cli, "topic", "later")["cleanup.policy"]["value"], "delete");
+    by_commands(&cli, "topic", "later");
     for (command, reason) in [
         // A conflict is refused even if one of its values is in force already. Dropping that value could lose records.
         ("topic config set plain min.compaction.lag.ms=60000 max.compaction.lag.ms=1000", "compaction.lag.ms"),

@@ -60,6 +60,8 @@ impl Configs for ConfigsService {
         }
         let image = self.parts.proven_image().await?;
         let resource = resource(&image, topic.clone(), group, broker)?;
+        let defaults = edits.iter().filter(|_| resource == ConfigResource::BrokerDefault);
+        let remarks = defaults.filter_map(|edit| overriding_brokers(&image, edit.name)).collect();
         let change = config_edit::change(&image, &self.parts.config.kafka, self.parts.me(), resource, &edits)
             .map_err(|error| errors::of_intent(&error))?;
         self.parts.submit_one(Intent::SetConfigs { changes: vec![change], validate_only }).await?;
@@ -67,8 +69,19 @@ impl Configs for ConfigsService {
             Some(topic) => losses::of_unset(&image, &self.parts.config, self.parts.groups.get(), &topic, &unset).await,
             None => Vec::new(),
         };
-        Ok(Response::new(AlterConfigsResponse { losses }))
+        Ok(Response::new(AlterConfigsResponse { losses, remarks }))
     }
+}
+
+/// Names the brokers on which the default of this config has no effect.
+fn overriding_brokers(image: &Image, name: &str) -> Option<String> {
+    let overrides = |id: &&BrokerId| image.configs.own(&ConfigResource::Broker(**id))(name).is_some();
+    let ids = Vec::from_iter(image.brokers.keys().filter(overrides).map(BrokerId::to_string));
+    Some(format!(
+        "These brokers keep their own {name}: {}. Remove it from each, as in `highwater broker config unset {} {name}`.",
+        ids.join(", "),
+        ids.first()?
+    ))
 }
 
 fn resource(

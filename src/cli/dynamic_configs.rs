@@ -97,10 +97,9 @@ pub(crate) async fn run<T: Args + Into<Target>>(
         super::tier::disable::confirm_deletion(access, topic, &values, &unset, validate_only).await?;
     }
     let ListConfigsRequest { topic, group, broker, .. } = target.request();
-    client
-        .alter(AlterConfigsRequest { topic, group, broker, set: values, unset, validate_only })
-        .await
-        .map_err(call_error)?;
+    let request = AlterConfigsRequest { topic, group, broker, set: values, unset, validate_only };
+    let response = client.alter(request).await.map_err(call_error)?.into_inner();
+    response.remarks.iter().for_each(|remark| output::note(remark));
     // The change is made, even if its broker is down and cannot tell the values in force.
     let listed = if validate_only { None } else { client.list(target.request()).await.ok() };
     let mut configs = listed.map(|listed| listed.into_inner().configs).unwrap_or_default();

@@ -10,7 +10,8 @@ use highwater_config::definition::{Definition, Kind};
 use highwater_config::general::DEFAULT_REPLICATION_FACTOR;
 use highwater_config::group;
 use highwater_config::node::NodeConfig;
-use highwater_config::topic::{self, INTERNAL_SEGMENT_BYTES, MIN_INSYNC_REPLICAS};
+use highwater_config::schedule;
+use highwater_config::topic::{self, CLEANUP_POLICY, INTERNAL_SEGMENT_BYTES, MIN_INSYNC_REPLICAS};
 use std::collections::BTreeMap;
 
 /// The source of a value, by Kafka's numbers.
@@ -126,8 +127,13 @@ fn of_topic<'a>(
     layers: &ConfigLayers<'a>,
     replicas: usize,
 ) -> Vec<DescribedConfig> {
+    let is_schedule = own(schedule::TARGET.name()).is_some_and(|target| !target.is_empty());
     let shown = |definition: &'static Definition| {
-        let values = sourced(layers.of_resource(definition, own(definition.name)), Source::Topic);
+        let mut values = sourced(layers.of_resource(definition, own(definition.name)), Source::Topic);
+        if is_schedule && definition.name == CLEANUP_POLICY.name() {
+            // A schedule topic does not inherit compaction, and would refuse it as its own value.
+            values.retain(|(_, policy, _)| !policy.contains("compact"));
+        }
         let values = with_min_isr(definition.name, values, |value, source| {
             let number = min_isr(Some(value), replicas);
             // Tools compare a topic's own value with the one they set, so it is told as it was set.
