@@ -47,9 +47,12 @@ fn counts_own_usage<Os: OsCalls>() {
 }
 
 #[test]
+#[cfg_attr(target_os = "linux", ignore = "needs ps and sysctl: .ci/run runs it")]
 fn the_portable_calls_find_pause_and_kill_a_process() {
     follows_a_process::<Portable>();
     counts_own_usage::<Portable>();
+    #[cfg(target_os = "linux")]
+    assert_eq!(Portable::boot_id().unwrap(), Linux::boot_id().unwrap());
 }
 
 #[cfg(target_os = "linux")]
@@ -57,7 +60,6 @@ fn the_portable_calls_find_pause_and_kill_a_process() {
 fn the_calls_of_linux_find_pause_and_kill_a_process() {
     follows_a_process::<Linux>();
     counts_own_usage::<Linux>();
-    assert_eq!(Linux::boot_id().unwrap(), Portable::boot_id().unwrap());
 }
 
 #[test]
