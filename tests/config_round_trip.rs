@@ -46,7 +46,7 @@ fn all_described_configs_can_be_set_again() {
     assert_eq!(source_of("local.retention.ms"), "topic", "an inherited value becomes the topic's own");
     let compact_by_default =
         || type_in("broker config set default log.cleanup.policy=compact").assert_ok("set").stderr();
-    assert!(compact_by_default().contains("`highwater broker config unset 1 log.cleanup.policy`"));
+    assert!(compact_by_default().contains("log.cleanup.policy is set on broker 1, so the default does not apply"));
     type_in("broker config unset 1 log.cleanup.policy").assert_ok("broker config unset");
     assert_eq!(compact_by_default(), "");
     type_in("topic create later --config highwater.schedule.target=plain").assert_ok("topic create");

@@ -17,6 +17,7 @@ use highwater_proto::admin::{
     AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse,
 };
 use highwater_proto::rpc;
+use highwater_text::words::named;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -76,12 +77,9 @@ impl Configs for ConfigsService {
 /// Names the brokers on which the default of this config has no effect.
 fn overriding_brokers(image: &Image, name: &str) -> Option<String> {
     let overrides = |id: &&BrokerId| image.configs.own(&ConfigResource::Broker(**id))(name).is_some();
-    let ids = Vec::from_iter(image.brokers.keys().filter(overrides).map(BrokerId::to_string));
-    Some(format!(
-        "These brokers keep their own {name}: {}. Remove it from each, as in `highwater broker config unset {} {name}`.",
-        ids.join(", "),
-        ids.first()?
-    ))
+    let ids = Vec::from_iter(image.brokers.keys().filter(overrides));
+    (!ids.is_empty())
+        .then(|| format!("{name} is set on {}, so the default does not apply there.", named("broker", &ids)))
 }
 
 fn resource(
