@@ -70,7 +70,7 @@ pub(crate) async fn run(
     }
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
-    let is_schedule = saved.configs.get(schedule::TARGET.name()).is_some_and(|target| !target.is_empty());
+    let is_schedule = schedule::target_in(|name| saved.configs.get(name)).is_some();
     summary.warnings.extend(is_schedule.then(|| {
         format!(
             "the schedule topic is restored with {}=true, because its target may have its records",

@@ -5,7 +5,7 @@ use super::group::redrive::topics::{TOPIC_RESOURCE, config_of};
 use super::output;
 use anyhow::{Context, bail};
 use highwater_client::any_broker::AnyBroker;
-use highwater_config::schedule::TARGET;
+use highwater_config::schedule::{TARGET, target_in};
 use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTopicRequest, DescribeTopicResponse, Schedule};
 use highwater_text::amounts::{ago, duration, thousands};
@@ -72,7 +72,7 @@ pub(crate) async fn check_is_schedule(access: &ClusterAccess, topic: &str) -> an
 
 /// Returns the number of partitions that a new topic with these configs needs, if it is a schedule topic.
 pub(crate) async fn partitions_of_target(access: &ClusterAccess, configs: &HashMap<String, String>) -> Option<i32> {
-    describe(access, configs.get(TARGET.name())?.trim()).await?.partitions.len().try_into().ok()
+    describe(access, target_in(|name| configs.get(name))?.trim()).await?.partitions.len().try_into().ok()
 }
 
 /// Warns if deleting records of the topic may cancel scheduled ones, and returns whether it did.

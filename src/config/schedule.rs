@@ -13,6 +13,11 @@ configs! {
     TARGET: String = define("highwater.schedule.target", "", TEXT);
 }
 
+/// The target among a topic's own configs. Other topics describe it as empty, and clients may set that value again.
+pub fn target_in<'a, T: AsRef<str> + ?Sized + 'a>(own: impl FnOnce(&str) -> Option<&'a T>) -> Option<&'a str> {
+    own(TARGET.name()).map(T::as_ref).filter(|target| !target.is_empty())
+}
+
 pub fn is_topic_config(name: &str) -> bool {
     TOPIC_CONFIGS.iter().any(|definition| definition.name == name)
 }

@@ -3,7 +3,7 @@
 //! A topic is a schedule topic from its creation on, or never. A target on a topic that has records would move them all
 //! away from their consumers, and without its target a schedule topic would lose its records to retention.
 
-use highwater_config::schedule::{PAUSED, TARGET};
+use highwater_config::schedule::{PAUSED, TARGET, target_in};
 use highwater_config::topic::CLEANUP_POLICY;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::schedules::TargetError;
@@ -16,7 +16,7 @@ pub(crate) struct NewTargets(BTreeMap<String, Option<usize>>);
 
 impl NewTargets {
     pub(crate) fn of(topics: &[TopicIntent]) -> NewTargets {
-        let plain = topics.iter().filter(|topic| topic.configs.get(TARGET.name()).is_none_or(String::is_empty));
+        let plain = topics.iter().filter(|topic| target_in(|name| topic.configs.get(name)).is_none());
         let count = |topic: &TopicIntent| topic.assignments.as_ref().map(Vec::len).or(topic.partitions.try_into().ok());
         NewTargets(plain.map(|topic| (topic.name.clone(), count(topic))).collect())
     }
@@ -66,10 +66,6 @@ pub(crate) fn check_change<'a>(
             Err(error) => refuse(error.to_string()),
         },
     }
-}
-
-fn target_in<'a>(own: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
-    own(TARGET.name()).filter(|target| !target.is_empty())
 }
 
 /// An operator who pauses the target by mistake must not believe that the deliveries have stopped.

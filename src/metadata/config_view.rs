@@ -127,7 +127,7 @@ fn of_topic<'a>(
     layers: &ConfigLayers<'a>,
     replicas: usize,
 ) -> Vec<DescribedConfig> {
-    let is_schedule = own(schedule::TARGET.name()).is_some_and(|target| !target.is_empty());
+    let is_schedule = schedule::target_in(&own).is_some();
     let shown = |definition: &'static Definition| {
         let mut values = sourced(layers.of_resource(definition, own(definition.name)), Source::Topic);
         if is_schedule && definition.name == CLEANUP_POLICY.name() {

@@ -1,7 +1,7 @@
 //! Looks at the source's schedule topics during a promotion.
 
 use super::links::Links;
-use highwater_config::schedule::{PAUSED, TARGET};
+use highwater_config::schedule::{PAUSED, target_in};
 use highwater_metadata::image::mirrors::Link;
 use highwater_mirror::sync::configs::{self, value_of};
 use highwater_text::quoting::operand;
@@ -41,7 +41,7 @@ pub(super) async fn left_behind(links: &Links, link: &Link, promoted: &[String])
     };
     let left =
         Vec::from_iter(timeout(SEARCH_TIMEOUT, search).await.ok()??.into_iter().filter_map(|(name, described)| {
-            let target = value_of(described.as_ref().ok()?, TARGET.name()).filter(|target| !target.is_empty())?;
+            let target = target_in(|config| value_of(described.as_ref().ok()?, config))?;
             promoted.iter().any(|topic| topic == target).then_some(name)
         }));
     (!left.is_empty()).then(|| {

@@ -102,7 +102,7 @@ impl ClusterConfigs {
         };
         let policies = values(topic::CLEANUP_POLICY.definition());
         let deletes = policies.iter().any(|policy| definition::items(policy).any(|one| one == "delete"))
-            && own.get(schedule::TARGET.name()).is_none_or(String::is_empty);
+            && schedule::target_in(|name| own.get(name)).is_none();
         let [ms, bytes] = [topic::RETENTION_MS, topic::RETENTION_BYTES].map(|key| {
             let lowest = values(key.definition()).iter().map(|value| amount(value)).min().filter(|_| deletes);
             lowest.and_then(|lowest| i64::try_from(lowest).ok()).unwrap_or(-1)

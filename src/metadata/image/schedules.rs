@@ -4,7 +4,7 @@ use super::root::Image;
 use super::topics::Topic;
 use crate::command::ConfigResource;
 use crate::group_partition::is_internal;
-use highwater_config::schedule::TARGET;
+use highwater_config::schedule::{TARGET, target_in};
 use std::sync::Arc;
 
 /// The reason why a topic cannot be the target of a schedule topic.
@@ -23,15 +23,15 @@ pub enum TargetError {
 impl Image {
     /// Returns the name of the topic's target, if it is a schedule topic.
     pub fn schedule_target(&self, topic: &str) -> Option<&str> {
-        self.configs.own(&ConfigResource::Topic(topic.to_string()))(TARGET.name()).filter(|name| !name.is_empty())
+        target_in(self.configs.own(&ConfigResource::Topic(topic.to_string())))
     }
 
     /// Returns each schedule topic with the name of its target.
     pub fn schedules(&self) -> impl Iterator<Item = (&Arc<Topic>, &str)> {
         self.configs.overrides.iter().filter_map(|(resource, own)| {
             let ConfigResource::Topic(name) = resource else { return None };
-            let target = own.get(TARGET.name()).filter(|target| !target.is_empty())?;
-            Some((self.topic_by_name(name)?, target.as_str()))
+            let target = target_in(|config| own.get(config))?;
+            Some((self.topic_by_name(name)?, target))
         })
     }
 
