@@ -63,10 +63,15 @@ fn a_record_limit_splits_batches_and_locks_are_renewed(cluster: &Cluster, worker
     assert_eq!(worker.take(), "0:1 1:1");
     worker.acknowledge("renew");
     let mut other = Member::join(&queue, "other");
-    assert_eq!(other.take(1), [(2, 1)]);
+    let rest = match other.take(1)[..] {
+        [(2, 1)] => "3:1 4:1",
+        // franz-go can start its next fetch in the moment before a poll returns.
+        [(4, 1)] if worker.name == "franz-go" => "2:1 3:1",
+        ref taken => panic!("the other member got {taken:?}"),
+    };
     worker.acknowledge("accept");
     assert_eq!(queue.starts(), [2]);
-    assert_eq!(worker.take(), "3:1 4:1");
+    assert_eq!(worker.take(), rest);
     worker.close();
 }
 
