@@ -157,12 +157,13 @@ fn a_full_disk_refuses_produce_and_serves_reads() {
     let logs = powered.data(1).join("partitions");
     powered.set_faults(1, &[Fault::Full { below: logs, bytes: 0 }]);
     let (mut before, mut since) = (0, Instant::now());
-    wait_for("no record is acknowledged for a second", DEADLINE, || {
+    // The segment first uses up the space that it has reserved.
+    load.wait_until("no record is acknowledged for a second", DEADLINE, || {
         let now = load.acks.count();
         if now != before {
             (before, since) = (now, Instant::now());
         }
-        (since.elapsed() > Duration::from_secs(1)).then_some(())
+        since.elapsed() > Duration::from_secs(1)
     });
     assert!(read_all(&powered.cluster.bootstrap(), "t", 1).len() >= before, "reads still work");
     powered.set_faults(1, &[]);

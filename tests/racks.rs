@@ -85,9 +85,9 @@ fn replicas_are_spread_over_racks_and_consumers_read_in_their_own() {
     };
     let read_until_from = |consumer: &_, from: &FetchedFrom, expected: &mut i64, broker: i32, count: i64| {
         let until = *expected + count;
-        wait_for(&format!("{count} records are read, the last of them from node {broker}"), DEADLINE, || {
+        load.wait_until(&format!("{count} records are read, the last of them from node {broker}"), DEADLINE, || {
             next(consumer, expected);
-            (*expected >= until && *from.0.lock().unwrap() == Some(broker)).then_some(())
+            *expected >= until && *from.0.lock().unwrap() == Some(broker)
         });
     };
     let (near, near_from) = consume(rack(follower));

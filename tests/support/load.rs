@@ -199,8 +199,8 @@ impl Load {
         });
     }
 
-    /// Runs at the full rate until the condition holds.
-    fn wait_until(&self, what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) {
+    /// Runs at the full rate until the condition holds. Use it for every condition that needs many records.
+    pub fn wait_until(&self, what: &str, deadline: Duration, mut condition: impl FnMut() -> bool) {
         self.pace.full_during(|| wait_for(what, deadline, || condition().then_some(())));
     }
 
