@@ -8,19 +8,20 @@
 //! A crate imports only from lower layers, never from its own. `tests/floors.rs` reads this drawing and checks that.
 //!
 //! ```text
-//! 14 program                                     · parses the command line; `serve` runs a node
-//! 13 broker                                      · builds all parts, starts them upward, stops them in reverse
-//! 13 bench dev kafka_tools kubernetes top        · commands that are programs of their own
-//! 12 console cli                                 · web pages and commands over the admin API
-//! 11 admin                                       · the operators' port and most of its services
-//! 10 backup doctor traffic                       · backup and restore; the verdict on health; figures over time
-//!  9 kafka registry_api cluster admin_context    · Kafka's clients; REST; other nodes; what admin services share
-//!  8 group share transaction mirror              · groups; records of share groups; transactions; links
-//!  7 replica controller                          · copies of a partition; decisions for the whole cluster
-//!  6 client admin_api                            · the Kafka client; rules for both ends of the admin API
-//!  5 security quota tier client_metrics registry · logins and ACLs; throttling; the bucket; pushed metrics; schemas
-//!  4 metadata log                                · facts that all nodes share (Raft, image); bytes on one disk
-//!  3 wire records config telemetry               · Kafka's messages; batches; settings; metrics
+//! 15 program                                     · parses the command line; `serve` runs a node
+//! 14 broker                                      · builds all parts, starts them upward, stops them in reverse
+//! 14 bench dev kafka_tools kubernetes top        · commands that are programs of their own
+//! 13 console cli                                 · web pages and commands over the admin API
+//! 12 admin                                       · the operators' port and most of its services
+//! 11 backup doctor traffic                       · backup and restore; the verdict on health; figures over time
+//! 10 kafka registry_api cluster admin_context    · Kafka's clients; REST; other nodes; what admin services share
+//!  9 group share transaction mirror              · groups; records of share groups; transactions; links
+//!  8 replica controller                          · copies of a partition; decisions for the whole cluster
+//!  7 client admin_api                            · the Kafka client; rules for both ends of the admin API
+//!  6 security quota tier client_metrics registry · logins and ACLs; throttling; the bucket; pushed metrics; schemas
+//!  5 metadata log                                · facts that all nodes share (Raft, image); bytes on one disk
+//!  4 wire records config telemetry               · Kafka's messages; batches; settings; metrics
+//!  3 budget                                      · the node's memory and descriptors, in shares
 //!  2 platform schema                             · clock, disk, network, threads, random numbers; formats of schemas
 //!  1 ids text logging proto                      · newtypes; text for people; log macros; generated gRPC code
 //! ```

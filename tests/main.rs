@@ -31,6 +31,7 @@ mod kafka_settings;
 mod kafka_tools;
 mod laptop;
 mod manual;
+mod memory;
 mod metrics;
 mod mirror;
 mod moves;

@@ -21,6 +21,7 @@ mod durability;
 mod error;
 mod folder;
 mod format;
+mod memory;
 mod mirrored_groups;
 mod node;
 mod parts;

@@ -2,6 +2,7 @@
 
 use super::error::BrokerError;
 use super::folder::DataFolder;
+use super::memory;
 use super::parts::StartedParts;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
@@ -36,6 +37,7 @@ pub fn run(
 }
 
 async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'_, ()>) -> Result<Ended, BrokerError> {
+    memory::set_limits(&config);
     let config = Arc::new(config);
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
     folder.finish_dissolving(config.log_folders())?;
@@ -51,6 +53,7 @@ async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'
             () = &mut stop => Ok(None),
             ending = once_set(ending) => Ok(Some(ending)),
             why = once_set(fatal) => Err(BrokerError::QuorumFailed(why)),
+            never = memory::govern() => match never {},
             result = serving => result.map(|()| None),
         }
     };

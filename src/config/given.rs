@@ -34,7 +34,7 @@ impl BrokerConfigs {
     }
 
     /// Returns the value only if it was given.
-    pub(crate) fn explicit<T: Value>(&self, key: Key<T>) -> Option<T> {
+    pub fn explicit<T: Value>(&self, key: Key<T>) -> Option<T> {
         self.given.get(key.name()).map(|text| key.checked(text))
     }
 

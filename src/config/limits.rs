@@ -4,6 +4,9 @@ use super::declare::*;
 use super::definition::Kind;
 use std::time::Duration;
 
+/// The least memory within which a node can keep.
+pub const MEMORY_BYTES_MIN: usize = 128 << 20;
+
 configs! {
     BROKER_CONFIGS: Broker;
     /// Idle time after which a client's connection is closed.
@@ -12,6 +15,10 @@ configs! {
     CONTROLLER_QUOTA_WINDOW_NUM: u64 = define("controller.quota.window.num", "11", POSITIVE);
     /// Length of a window of controller_mutation_rate.
     CONTROLLER_QUOTA_WINDOW_SECONDS: u64 = define("controller.quota.window.size.seconds", "1", POSITIVE);
+    /// The memory of the node, from which all buffers, caches and tables get their shares. -1 means the limit of the
+    /// node's cgroup, or else the memory of the machine.
+    MEMORY_MAX_BYTES: Option<usize> =
+        define("highwater.memory.max.bytes", "-1", Kind::IntOrAuto { min: MEMORY_BYTES_MIN as i64, max: i64::MAX });
     /// How long a request may take to arrive, counted from its first byte.
     REQUEST_RECEIVE_TIMEOUT: Duration = define("highwater.request.receive.timeout.ms", "60000", POSITIVE);
     /// The most connections of clients that a broker accepts in a second.

@@ -18,6 +18,7 @@ pub mod clock;
 pub mod disk;
 pub mod http;
 pub mod log_limit;
+pub mod memory;
 pub mod network;
 mod os;
 pub mod probe;

@@ -30,6 +30,8 @@ pub(crate) trait OsCalls {
     /// Returns a text that changes when the machine starts again.
     fn boot_id() -> io::Result<String>;
 
+    /// Returns the bytes of RAM that the machine has.
+    fn machine_memory() -> io::Result<usize>;
     fn usage() -> io::Result<Usage>;
     /// Arranges that this process is killed when `parent` ends.
     fn die_with_parent(parent: Pid) -> io::Result<()>;

@@ -54,6 +54,11 @@ impl OsCalls for Linux {
         Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_string())
     }
 
+    fn machine_memory() -> io::Result<usize> {
+        let machine = rustix::system::sysinfo();
+        Ok((machine.totalram as usize).saturating_mul(machine.mem_unit as usize))
+    }
+
     fn usage() -> io::Result<Usage> {
         let read = |path: &str| fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         let (status, stat) = (read("/proc/self/status")?, read("/proc/self/stat")?);

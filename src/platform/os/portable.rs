@@ -58,6 +58,12 @@ impl OsCalls for Portable {
         if id.is_empty() { Err(io::Error::other(format!("sysctl does not know {BOOT_ID}"))) } else { Ok(id) }
     }
 
+    fn machine_memory() -> io::Result<usize> {
+        let number = |program, arguments| output_of(program, arguments)?.parse::<usize>().map_err(io::Error::other);
+        number("sysctl", &["-n", "hw.memsize"])
+            .or_else(|_| Ok(number("getconf", &["_PHYS_PAGES"])? * number("getconf", &["PAGESIZE"])?))
+    }
+
     fn usage() -> io::Result<Usage> {
         let resident_kib: u64 = ps(process::getpid(), "rss=")?.parse().map_err(io::Error::other)?;
         let cpu = clock_gettime(ClockId::ProcessCPUTime).try_into().map_err(io::Error::other)?;

@@ -1,0 +1,24 @@
+//! The node's budgets of memory and of file descriptors. Everything that can grow draws on them.
+//!
+//! ```text
+//! the node's limit ─→ plan: a limit for each share ─→ node: a pool for each share ─→ a lease, then the allocation
+//!                       ↑                                        │
+//!                       └── leased and measured bytes, often ────┘
+//! ```
+//!
+//! | kind of share | when its pool is used up | call |
+//! |---|---|---|
+//! | cache | drops old entries | [`Pool::try_lease`], [`Pool::trim_with`] |
+//! | buffer | waits in turn, and works in smaller pieces | [`Pool::lease`], [`Pool::lease_between`] |
+//! | table | refuses new state with a retriable error | [`Pool::admit`]; [`Pool::charge`] for committed state |
+//! | reserve | as a buffer, but clients cannot use it | |
+
+pub mod descriptors;
+pub mod node;
+mod plan;
+mod pool;
+mod share;
+
+pub use node::pool;
+pub use pool::{Lease, Pool, Shortage};
+pub use share::{Share, ShareKind};

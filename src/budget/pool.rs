@@ -1,0 +1,284 @@
+//! Counts the bytes of one share, and decides who may take more.
+
+use super::share::Share;
+use highwater_platform::clock;
+use highwater_text::amounts;
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// The shortest time between two log lines about the refusals of one pool.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The memory of one share. Its limit changes while the node runs.
+///
+/// Invariant: `used` is the sum of all live leases.
+pub struct Pool {
+    share: Share,
+    used: AtomicUsize,
+    limit: AtomicUsize,
+    capacity: AtomicUsize,
+    is_fixed: AtomicBool,
+    /// Callers of `lease_between` stand in this queue. The first one waits for `freed`.
+    queue: tokio::sync::Mutex<()>,
+    waiting: AtomicUsize,
+    freed: Notify,
+    /// Each returns false once its cache is gone.
+    trimmers: Mutex<Vec<Box<dyn Fn() -> bool + Send>>>,
+    waits: AtomicU64,
+    refusals: Mutex<Refusals>,
+}
+
+#[derive(Default)]
+struct Refusals {
+    count: u64,
+    last_at: Option<Instant>,
+    logged_at: Option<Instant>,
+}
+
+/// A share has no room for something new. A later try may succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the node's memory for {} is used up ({}); try again later, or give the node more memory",
+    .share.content(),
+    amounts::bytes(*.limit)
+)]
+pub struct Shortage {
+    pub share: Share,
+    pub limit: usize,
+}
+
+impl Pool {
+    /// Makes a pool outside of the node's budget, as tests need it. [`crate::pool()`] returns the node's own.
+    pub fn new(share: Share, limit: usize) -> Arc<Pool> {
+        Arc::new(Pool {
+            share,
+            used: AtomicUsize::new(0),
+            limit: AtomicUsize::new(limit),
+            capacity: AtomicUsize::new(limit),
+            is_fixed: AtomicBool::new(false),
+            queue: tokio::sync::Mutex::new(()),
+            waiting: AtomicUsize::new(0),
+            freed: Notify::new(),
+            trimmers: Mutex::default(),
+            waits: AtomicU64::new(0),
+            refusals: Mutex::default(),
+        })
+    }
+
+    /// Takes `bytes` if they are free and nobody waits for them.
+    pub fn try_lease(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
+        self.take_unless_awaited(bytes).then(|| Lease { pool: self.clone(), bytes })
+    }
+
+    /// Takes `bytes` for new state, or counts and logs a refusal.
+    pub fn admit(self: &Arc<Self>, bytes: usize) -> Result<Lease, Shortage> {
+        self.try_lease(bytes).ok_or_else(|| self.refuse())
+    }
+
+    /// Takes `bytes` even beyond the limit. This is for state that is committed already, and for an empty lease.
+    pub fn charge(self: &Arc<Self>, bytes: usize) -> Lease {
+        let mut lease = Lease { pool: self.clone(), bytes: 0 };
+        lease.resize(bytes);
+        lease
+    }
+
+    /// Waits in turn for `bytes`, like [`Pool::lease_between`].
+    pub async fn lease(self: &Arc<Self>, bytes: usize) -> Lease {
+        self.lease_between(bytes, bytes).await
+    }
+
+    /// Waits in turn until `least` bytes are free, and takes up to `most`. An empty pool grants any `least`, so that
+    /// one large piece of work can run alone. The caller must hold no other lease of this pool while it waits.
+    pub async fn lease_between(self: &Arc<Self>, least: usize, most: usize) -> Lease {
+        let take = || self.take(least, most, true).map(|bytes| Lease { pool: self.clone(), bytes });
+        if self.waiting() == 0
+            && let Some(lease) = take()
+        {
+            return lease;
+        }
+        self.waits.fetch_add(1, Relaxed);
+        self.waiting.fetch_add(1, SeqCst);
+        let _counted = CountedWaiter(self);
+        let _first = self.queue.lock().await;
+        loop {
+            match take() {
+                Some(lease) => return lease,
+                None => self.freed.notified().await,
+            }
+        }
+    }
+
+    /// Counts and logs a refusal that the caller has decided on.
+    pub fn refuse(&self) -> Shortage {
+        let (shortage, now) = (Shortage { share: self.share, limit: self.limit() }, clock::now());
+        let mut refusals = self.refusals.lock();
+        refusals.count += 1;
+        refusals.last_at = Some(now);
+        if refusals.logged_at.is_none_or(|at| now.saturating_duration_since(at) >= LOG_INTERVAL) {
+            refusals.logged_at = Some(now);
+            logging::warn!(share = self.share.name(), refusals = refusals.count, "{shortage}");
+        }
+        shortage
+    }
+
+    /// Has `trim` called whenever the pool is found above its limit, while `cache` lives. `trim` must not block.
+    pub fn trim_with<T: Send + Sync + 'static>(&self, cache: &Arc<T>, trim: fn(&T)) {
+        let cache = Arc::downgrade(cache);
+        self.trimmers.lock().push(Box::new(move || cache.upgrade().map(|cache| trim(&cache)).is_some()));
+    }
+
+    /// Sets the limit for good, as a config of the share asks for.
+    pub fn fix_limit(&self, bytes: usize) {
+        self.is_fixed.store(true, SeqCst);
+        self.capacity.store(bytes, SeqCst);
+        self.limit.store(bytes, SeqCst);
+        self.wake();
+    }
+
+    pub fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
+    /// Returns the limit now. It falls while other shares grow.
+    pub fn limit(&self) -> usize {
+        self.limit.load(SeqCst)
+    }
+
+    /// Returns the limit on a node that is otherwise empty. It stays the same while the node runs.
+    pub fn capacity(&self) -> usize {
+        self.capacity.load(Relaxed)
+    }
+
+    pub fn available(&self) -> usize {
+        self.limit().saturating_sub(self.used())
+    }
+
+    /// Returns how many callers wait for a lease now.
+    pub fn waiting(&self) -> usize {
+        self.waiting.load(SeqCst)
+    }
+
+    /// Returns how often a caller had to wait since the start.
+    pub fn waits(&self) -> u64 {
+        self.waits.load(Relaxed)
+    }
+
+    /// Returns the number of refusals since the start, and the time of the last.
+    pub fn refusals(&self) -> (u64, Option<Instant>) {
+        let refusals = self.refusals.lock();
+        (refusals.count, refusals.last_at)
+    }
+
+    /// Follows a new plan, unless the limit is fixed.
+    pub(crate) fn follow(&self, capacity: usize, limit: usize) {
+        if !self.is_fixed.load(SeqCst) {
+            self.capacity.store(capacity, Relaxed);
+            self.limit.store(limit, SeqCst);
+            self.wake();
+        }
+        if self.used() > self.limit() {
+            self.trimmers.lock().retain(|trim| trim());
+        }
+    }
+
+    fn take_unless_awaited(&self, bytes: usize) -> bool {
+        bytes == 0 || self.waiting() == 0 && self.take(bytes, bytes, false).is_some()
+    }
+
+    fn take(&self, least: usize, most: usize, may_exceed_alone: bool) -> Option<usize> {
+        let (limit, mut taken) = (self.limit(), 0);
+        let grown = |used: usize| {
+            let free = limit.saturating_sub(used);
+            taken = most.min(free).max(least);
+            (least <= free || may_exceed_alone && used == 0).then(|| used + taken)
+        };
+        self.used.fetch_update(SeqCst, SeqCst, grown).ok().map(|_| taken)
+    }
+
+    fn wake(&self) {
+        if self.waiting() > 0 {
+            self.freed.notify_one();
+        }
+    }
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} of {}", self.share.name(), self.used(), self.limit())
+    }
+}
+
+/// Lowers the number of waiters, also if the wait is cancelled.
+struct CountedWaiter<'a>(&'a Pool);
+
+impl Drop for CountedWaiter<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, SeqCst);
+    }
+}
+
+/// Bytes that count against a pool until this is dropped. Keep it beside the memory that it stands for.
+#[derive(Debug)]
+#[must_use]
+pub struct Lease {
+    pool: Arc<Pool>,
+    bytes: usize,
+}
+
+impl Lease {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    /// Takes `bytes` more if they are free and nobody waits for them.
+    #[must_use]
+    pub fn try_grow(&mut self, bytes: usize) -> bool {
+        let is_taken = self.pool.take_unless_awaited(bytes);
+        if is_taken {
+            self.bytes += bytes;
+        }
+        is_taken
+    }
+
+    /// Changes the bytes held to `bytes`, even beyond the pool's limit.
+    pub fn resize(&mut self, bytes: usize) {
+        // All cores share the counter, so it is left alone if nothing changes.
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes > before {
+            self.pool.used.fetch_add(bytes - before, SeqCst);
+        } else if bytes < before {
+            self.pool.used.fetch_sub(before - bytes, SeqCst);
+            self.pool.wake();
+        }
+    }
+
+    /// Moves at most `bytes` of this lease into a lease of their own.
+    pub fn split(&mut self, bytes: usize) -> Lease {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        Lease { pool: self.pool.clone(), bytes }
+    }
+
+    pub fn merge(&mut self, mut other: Lease) {
+        assert!(Arc::ptr_eq(&self.pool, &other.pool), "only leases of one pool can be merged");
+        self.bytes += std::mem::take(&mut other.bytes);
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests;

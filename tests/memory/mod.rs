@@ -1,0 +1,1 @@
+//! A node keeps within its memory and its descriptors, also when it is old and crowded.
