@@ -20,9 +20,15 @@ pub const LEVEL_FEATURE: &str = "highwater.level";
 /// The command that raises the level.
 pub const FINALIZE_COMMAND: &str = "highwater cluster upgrade finalize";
 
-/// The first release of each level. A level is closed once that release has shipped, so new stored data needs level 6.
-const RELEASES: [(Level, (u64, u64)); 5] =
-    [(Level(1), (0, 1)), (Level(2), (0, 2)), (Level(3), (0, 3)), (Level(4), (0, 4)), (Level(5), (0, 5))];
+/// The first release of each level. A level is closed once that release has shipped.
+const RELEASES: [(Level, (u64, u64)); 6] = [
+    (Level(1), (0, 1)),
+    (Level(2), (0, 2)),
+    (Level(3), (0, 3)),
+    (Level(4), (0, 4)),
+    (Level(5), (0, 5)),
+    (Level(6), (0, 6)),
+];
 
 /// Declares the features, each with its level and its name for people.
 macro_rules! features {
@@ -106,6 +112,9 @@ impl Level {
     pub const OLDEST: Level = Level(1);
     /// The newest level of the releases that know no levels. They do not announce one, and ignore the stored one.
     pub const UNANNOUNCED_MAX: Level = Level(4);
+    /// The lowest level of a recovered cluster. A recovery raises the level no further, because it does not ask the
+    /// survivors for their releases.
+    pub const RECOVERED_MIN: Level = Level(5);
 
     /// Returns the newest level of this release. A simulated node may play an older one.
     pub fn newest() -> Level {
@@ -186,7 +195,7 @@ mod tests {
     #[test]
     fn a_release_has_the_level_of_its_first_two_numbers() {
         let levels =
-            [("0.1.9", 1), ("0.2.1-rc.1", 2), ("0.4.0", 4), ("0.5.0", 5), ("1.0.0", 5), ("", 1), ("latest", 1)];
+            [("0.1.9", 1), ("0.2.1-rc.1", 2), ("0.4.0", 4), ("0.5.0", 5), ("1.0.0", 6), ("", 1), ("latest", 1)];
         for (version, level) in levels {
             assert_eq!(Level::of_release(version), Level(level), "{version}");
         }

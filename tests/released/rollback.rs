@@ -19,7 +19,6 @@ const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.5.
 const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 
-/// This build has no newer level than the last release, so not even `finalize` ends the way back.
 #[test]
 fn an_upgrade_under_load_can_be_undone() {
     if !have(LAST_RELEASE, &["--version"]) {
@@ -34,9 +33,8 @@ fn an_upgrade_under_load_can_be_undone() {
         nodes.kill(node);
         restart(&mut nodes, &load, node, HIGHWATER);
     }
-    type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize");
     let status = nodes.json(&["cluster", "upgrade", "status"]);
-    assert!(status["level"] == 5 && status["is_finalized"] == true && status["oldest_release"] == "0.5", "{status}");
+    assert!(status["level"] == 5 && status["is_finalized"] == false && status["oldest_release"] == "0.5", "{status}");
     let queue = Queue::open(&nodes.bootstrap(), "jobs");
     queue.send(0..30);
     let mut member = Member::join(&queue, "worker");
@@ -70,6 +68,8 @@ fn an_upgrade_under_load_can_be_undone() {
     wait_for("the cluster has its bucket", DEADLINE, || type_in(&nodes, "tier sync").ok().then_some(()));
     type_in(&nodes, "cluster restore --topic tiered --as restored --yes").assert_ok("cluster restore");
     assert_eq!(nodes.json(&["topic", "describe", "restored"])["configs"]["highwater.schedule.paused"], "false");
+
+    assert_finalizing_shuts_out(&mut nodes, &load, LAST_RELEASE);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
 }
@@ -147,27 +147,32 @@ mod variants {
         assert_eq!(queue.starts(), [20]);
         assert!(!nodes.json(&["topic", "describe", "jobs"])["configs"].to_string().contains("highwater.schedule"));
 
-        for node in 1..=3 {
-            nodes.stop(node);
-            restart(&mut nodes, &load, node, HIGHWATER);
-        }
-        assert!(type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 5"));
+        assert_finalizing_shuts_out(&mut nodes, &load, LEVEL_FOUR_RELEASE);
         assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
         queue.configure(NEW_GROUP_CONFIG);
         for command in &NEW_COMMANDS[3..5] {
             type_in(&nodes, command).assert_ok("a new feature");
         }
-        nodes.stop(2);
-        nodes.binary = LEVEL_FOUR_RELEASE.into();
-        nodes.start(2);
-        wait_for("the release refuses the directory, and says why", DEADLINE, || {
-            log_of(&nodes, 2).contains("this node needs Highwater 0.5 or later").then_some(())
-        });
-        nodes.kill(2);
-        restart(&mut nodes, &load, 2, HIGHWATER);
         load.finish();
         assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
     }
+}
+
+/// Upgrades all nodes and finalizes. The older release must then refuse a node's directory.
+fn assert_finalizing_shuts_out(nodes: &mut FixedNodes, load: &Load, release: &str) {
+    for node in 1..=3 {
+        nodes.stop(node);
+        restart(nodes, load, node, HIGHWATER);
+    }
+    assert!(type_in(nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 6"));
+    nodes.stop(2);
+    nodes.binary = release.into();
+    nodes.start(2);
+    wait_for("the release refuses the directory, and says why", DEADLINE, || {
+        log_of(nodes, 2).contains("this node needs Highwater 0.6 or later").then_some(())
+    });
+    nodes.kill(2);
+    restart(nodes, load, 2, HIGHWATER);
 }
 
 /// Starts a new cluster with some topics, and a producer that writes to the topic `t`.

@@ -142,7 +142,7 @@ impl Recoverer {
                 _ if me.has_quorum || own.node.quorum.lineage_text() != order.lineage => return refuse("it has a controller again"),
                 _ => {}
             }
-            own.format.prepare(Level::newest()).await.map_err(Status::unavailable)?;
+            own.format.prepare(Level::RECOVERED_MIN).await.map_err(Status::unavailable)?;
             logging::warn!(recovery = order.id, lost = ?order.lost, "this node takes part in a recovery from a lost majority");
             own.store_order(Some(order)).await
         })

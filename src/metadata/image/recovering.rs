@@ -24,11 +24,12 @@ const DETAILED_MAX: usize = 4;
 impl Image {
     /// Begins the history of `recovery`, whose topics name the leaders. `voters` are the node ids that voted before.
     ///
-    /// All brokers are fenced, and each partition waits for its chosen replica. The recovery also finalizes an upgrade,
+    /// All brokers are fenced, and each partition waits for its chosen replica. The level rises to at least 5,
     /// because no older release knows a recovered history.
     pub fn recover(&mut self, mut recovery: Recovery, voters: &BTreeSet<BrokerId>) {
         let index = RaftIndex(self.index.0.saturating_add(INDEX_JUMP));
-        self.apply(index, &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level: Level::newest().0 });
+        let Level(level) = self.level().max(Level::RECOVERED_MIN);
+        self.apply(index, &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level });
         recovery.index = index.0;
         self.brokers = std::mem::take(&mut self.brokers)
             .into_iter()
