@@ -190,6 +190,7 @@ impl Caller {
             cut_off: matches!(method, Method::Append) && self.is_cut_off(),
             applied_at_ms,
             confirmed_at_ms: self.transport.contacts.confirmed_at_ms().unwrap_or_default(),
+            ..RaftMessage::default()
         };
         let channel = lane.get(&self.address).map_err(|e| CallError::Address(self.address.clone(), e))?;
         let mut client = RaftClient::new(channel)

@@ -1,7 +1,7 @@
 //! The server's side of a handshake.
 
 use super::error::HandshakeError;
-use super::pending::PendingHandshakes;
+use super::pending::{HANDSHAKES_MAX, PendingHandshakes};
 use super::read_ahead::ReadAhead;
 use super::stream::{PeerCheck, Recheck, Stream};
 use crate::log_limit::LogLimit;
@@ -24,6 +24,7 @@ const LINGER: Duration = Duration::from_millis(250);
 #[derive(Clone, Default)]
 pub struct Acceptor {
     port: Option<Arc<TlsPort>>,
+    handshakes_max: Option<usize>,
 }
 
 pub struct AcceptorSettings {
@@ -54,7 +55,16 @@ struct TlsPort {
 impl Acceptor {
     pub fn tls(settings: AcceptorSettings) -> Acceptor {
         let port = TlsPort { settings, pending: PendingHandshakes::default(), log_limit: LogLimit::default() };
-        Acceptor { port: Some(Arc::new(port)) }
+        Acceptor { port: Some(Arc::new(port)), handshakes_max: None }
+    }
+
+    /// Sets the number of unfinished handshakes above which a new one displaces an old one.
+    pub fn with_handshakes_max(self, count: usize) -> Acceptor {
+        Acceptor { handshakes_max: Some(count), ..self }
+    }
+
+    pub(super) fn handshakes_max(&self) -> usize {
+        self.handshakes_max.unwrap_or(HANDSHAKES_MAX)
     }
 
     pub fn is_tls(&self) -> bool {
@@ -69,7 +79,7 @@ impl Acceptor {
     /// As [`Acceptor::accept`], and also returns the reason of a failure.
     pub(crate) async fn try_accept(&self, socket: TcpStream, peer: SocketAddr) -> Result<Stream, HandshakeError> {
         let Some(port) = &self.port else { return Ok(Stream::plain(socket, peer)) };
-        let mut permit = port.pending.admit(peer.ip());
+        let mut permit = port.pending.admit(peer.ip(), self.handshakes_max());
         let result = tokio::select! {
             // Boxed, so that the connection's task does not keep the memory of its handshake.
             result = Box::pin(port.handshake(socket, peer)) => result,

@@ -27,6 +27,8 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Connections {
     /// `None` bounds nothing.
     open_max: Option<usize>,
+    pending_max: usize,
+    pending_timeout: Duration,
     table: Arc<Mutex<Table>>,
 }
 
@@ -40,7 +42,12 @@ struct Table {
 
 impl Connections {
     pub fn new(open_max: Option<usize>) -> Connections {
-        Connections { open_max, table: Arc::default() }
+        Connections { open_max, pending_max: PENDING_MAX, pending_timeout: PENDING_TIMEOUT, table: Arc::default() }
+    }
+
+    /// Bounds only the pending connections, and lets them stay until they are displaced.
+    pub fn with_pending_max(pending_max: usize) -> Connections {
+        Connections { pending_max, pending_timeout: Duration::MAX, ..Connections::new(Some(usize::MAX)) }
     }
 
     pub fn open(&self) -> usize {
@@ -60,12 +67,12 @@ impl Connections {
             let mut same_address = table.pending.iter().rev().filter(|(_, (other, _))| *other == address);
             if let Some((&oldest, _)) = same_address.nth(PENDING_PER_ADDRESS_MAX - 1) {
                 table.pending.remove(&oldest);
-            } else if table.pending.len() >= PENDING_MAX {
+            } else if table.pending.len() >= self.pending_max {
                 table.pending.pop_first();
             }
             let (confirm, confirmed) = oneshot::channel();
             table.pending.insert(id, (address, confirm));
-            let outcome = tokio::time::timeout(PENDING_TIMEOUT, confirmed);
+            let outcome = tokio::time::timeout(self.pending_timeout, confirmed);
             state = State::Pending(outcome.map(|outcome| matches!(outcome, Ok(Ok(())))).boxed());
         }
         table.open += 1;

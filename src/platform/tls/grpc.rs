@@ -2,7 +2,6 @@
 
 use super::acceptor::Acceptor;
 use super::connector::Connector;
-use super::pending::HANDSHAKES_MAX;
 use super::stream::{Peer, Stream};
 use super::thread::HandshakeThread;
 use crate::network::TcpListener;
@@ -123,7 +122,7 @@ impl Port {
     async fn next(&mut self) -> Stream {
         loop {
             // The acceptor bounds only the handshakes that have begun. Those that wait for the thread count here.
-            let has_room = self.handshakes.len() < 2 * HANDSHAKES_MAX;
+            let has_room = self.handshakes.len() < 2 * self.acceptor.handshakes_max();
             let accepted = tokio::select! {
                 accepted = self.listener.accept(), if has_room => accepted,
                 Some(done) = self.handshakes.join_next() => match done {

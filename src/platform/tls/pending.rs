@@ -35,14 +35,14 @@ pub(crate) struct Permit<'a> {
 }
 
 impl PendingHandshakes {
-    pub(crate) fn admit(&self, address: IpAddr) -> Permit<'_> {
+    pub(crate) fn admit(&self, address: IpAddr, count_max: usize) -> Permit<'_> {
         let (sender, revoked) = oneshot::channel();
         let mut table = self.table.lock();
         table.last_number += 1;
         table.count += 1;
         let number = table.last_number;
         table.by_address.entry(address).or_default().insert(number, sender);
-        if table.count > HANDSHAKES_MAX {
+        if table.count > count_max {
             table.revoke_one();
         }
         Permit { pending: self, address, number, revoked }
@@ -81,7 +81,8 @@ mod tests {
     fn a_flood_from_one_address_displaces_only_its_own_handshakes() {
         let pending = PendingHandshakes::default();
         let hosts = [1].into_iter().chain([2; HANDSHAKES_MAX]).chain([3]);
-        let mut permits: Vec<_> = hosts.map(|host| pending.admit(IpAddr::from([127, 0, 0, host]))).collect();
+        let mut permits: Vec<_> =
+            hosts.map(|host| pending.admit(IpAddr::from([127, 0, 0, host]), HANDSHAKES_MAX)).collect();
         let closed = Err(oneshot::error::TryRecvError::Closed);
         let revoked: Vec<_> = (0..permits.len()).filter(|at| permits[*at].revoked.try_recv() == closed).collect();
         assert_eq!(revoked, [1, 2]);
