@@ -9,15 +9,17 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// Whether the error says nothing about the disk itself and may be gone next time: the disk is full, or this process
-/// has too many files open.
+/// lacks descriptors or memory.
 pub fn is_transient(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    let of_process = [Errno::MFILE, Errno::NFILE, Errno::NOMEM].map(Errno::raw_os_error);
+    let of_process = [Errno::MFILE, Errno::NFILE].map(Errno::raw_os_error);
     let error = match open_failure_in(error) {
         Some(OpenFailure { source, .. }) => source,
         None => error,
     };
-    is_full(error) || error.raw_os_error().is_some_and(|code| of_process.contains(&code))
+    is_full(error)
+        || error.kind() == io::ErrorKind::OutOfMemory
+        || error.raw_os_error().is_some_and(|code| of_process.contains(&code))
 }
 
 /// Whether a failed read says that the disk has lost those bytes: a bad sector, or a checksum of the file system that

@@ -338,6 +338,12 @@ impl File {
         Ok(())
     }
 
+    /// Returns a position at or behind `from`, from which on the file has only blocks that were never written. Those
+    /// read as zeros. Returns `None` if the file system cannot tell.
+    pub fn written_end(&self, from: u64) -> Option<u64> {
+        self.inner.written_end(from)
+    }
+
     pub fn len(&self) -> io::Result<u64> {
         Ok(self.inner.stat()?.length)
     }

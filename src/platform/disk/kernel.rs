@@ -154,6 +154,12 @@ impl Descriptor for KernelFile {
         Ok(())
     }
 
+    fn written_end(&self, from: u64) -> Option<u64> {
+        use rustix::fs::{SeekFrom, seek};
+        let hole = seek(&self.0, SeekFrom::Hole(from)).ok()?;
+        (seek(&self.0, SeekFrom::Data(hole)) == Err(rustix::io::Errno::NXIO)).then_some(hole)
+    }
+
     fn stop_readahead(&self) {
         // This is only advice, so an error does not matter.
         #[cfg(not(target_os = "macos"))]

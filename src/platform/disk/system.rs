@@ -42,6 +42,10 @@ pub trait Descriptor: Debug + Send + Sync {
     /// Drops the clean pages of `bytes`, or of the whole file, from the page cache.
     fn drop_pages(&self, bytes: Option<Range<u64>>) -> io::Result<()>;
     fn stop_readahead(&self);
+    /// See [`File::written_end`](super::File::written_end).
+    fn written_end(&self, _from: u64) -> Option<u64> {
+        None
+    }
     fn set_direct(&self, is_direct: bool) -> io::Result<()>;
 }
 
