@@ -28,12 +28,12 @@ configs! {
     SCRUB_INTERVAL: Duration = define("highwater.scrub.interval.ms", "604800000", at_least(1_000));
     /// How long a node keeps folders of partitions that turned out to be unknown when it came back; -1 means for ever.
     STRAY_RETENTION_MS: i64 = define("highwater.stray.retention.ms", "604800000", at_least(-1));
-    /// How long an idle producer's sequence state is kept.
+    /// How long an idle producer's sequence state is kept; a node that is short of memory keeps it for five minutes.
     PRODUCER_ID_EXPIRATION_MS: i64 = define("producer.id.expiration.ms", "86400000", POSITIVE).dynamic();
 
     /// How often a broker looks for logs to compact.
     CLEANER_BACKOFF: Duration = define("log.cleaner.backoff.ms", "15000", at_least(0)).dynamic();
-    /// Memory for the keys of all passes that run at once, 24 bytes a key; a log with more keys needs several passes.
+    /// Memory for the keys of all passes that run at once, 24 bytes a key; unless set, at most the node's share for it.
     CLEANER_BUFFER_BYTES: usize = define("log.cleaner.dedupe.buffer.size", "134217728", at_least(0)).dynamic();
     /// Compact the logs of topics with cleanup.policy=compact.
     CLEANER_ENABLE: bool = define("log.cleaner.enable", "true", BOOLEAN).dynamic();

@@ -93,6 +93,9 @@ features! {
     5 Schemas "the schema registry";
     /// Share states are stored in parts, and dead letters are written exactly once.
     5 Jobs "back-off, delays, order by key and reviving dead records";
+
+    /// Release 0.5 would cut a log and keep its recovery point, which then describes other records.
+    6 RecoveryPoints "recovery points in active segments";
 }
 
 impl Feature {

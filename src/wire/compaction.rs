@@ -35,6 +35,9 @@ pub struct LeaderCompaction {
     /// The follower's log may hold deleted values, and the leader no longer has their tombstones. The follower must
     /// copy the whole log again.
     pub must_restart: bool,
+    /// The leader's producer state holds no batch below this offset, so a follower that copies such batches need not
+    /// remember their producers. Release 0.5 neither sends nor reads this.
+    pub producers_start: Offset,
 }
 
 impl FollowerCompaction {
@@ -73,19 +76,23 @@ impl LeaderCompaction {
                 deletions_end: take_offset(&mut bytes)?,
                 removed_tombstones_end: take_offset(&mut bytes)?,
                 tombstones_needed_from: take_offset(&mut bytes)?,
-                must_restart: bytes.first() == Some(&1),
+                must_restart: bytes.try_get_u8().ok() == Some(1),
+                producers_start: take_offset(&mut bytes).unwrap_or_default(),
             })
         };
         data.unknown_tagged_fields.get(&LEADER_TAG).and_then(|bytes| read(bytes)).unwrap_or_default()
     }
 
     fn encode(self) -> Bytes {
-        let mut bytes = BytesMut::with_capacity(33);
+        let mut bytes = BytesMut::with_capacity(41);
         let LeaderCompaction { gaps_end, deletions_end, removed_tombstones_end, tombstones_needed_from, .. } = self;
         for offset in [gaps_end, deletions_end, removed_tombstones_end, tombstones_needed_from] {
             bytes.put_i64(offset.0);
         }
         bytes.put_u8(u8::from(self.must_restart));
+        if self.producers_start > Offset::ZERO {
+            bytes.put_i64(self.producers_start.0);
+        }
         bytes.freeze()
     }
 }
@@ -115,6 +122,7 @@ mod tests {
             removed_tombstones_end: Offset(4),
             tombstones_needed_from: Offset(3),
             must_restart: true,
+            producers_start: Offset(5),
         };
         let mut data = PartitionData::default();
         facts.add_to(&mut data);
