@@ -278,4 +278,5 @@ def main():
     asyncio.run(Members(args).run() if args.what == "members" else offsets(args))
 
 
-main()
+if __name__ == "__main__":
+    main()
