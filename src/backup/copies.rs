@@ -13,6 +13,7 @@ use highwater_proto::admin::{
 use highwater_proto::rpc;
 use highwater_replica::partition::Partition;
 use highwater_tier::name;
+use highwater_tier::scan::transfer_memory;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -52,7 +53,9 @@ pub(crate) async fn upload(cluster: &TierCluster, request: UploadCopyRequest) ->
     let objects = cluster.local.objects(partition.id)?;
     let bucket = &objects.remote.bucket;
     cluster.until_writable().await?;
-    let (id, bytes_max) = (name::new_id(request.revision), bucket.config().segment_bytes);
+    let (id, bytes_max) = (name::new_id(request.revision), bucket.segment_bytes());
+    // The segment's buffer doubles as it grows.
+    let _memory = transfer_memory(2 * bytes_max).await;
     let built = on_disk(move || partition.build_segment(id, offsets, bytes_max)).await?.map_err(refused)?;
     let segment = built.ok_or_else(|| refused(format!("its disk no longer has {}", ranges::in_words(&[range]))))?;
     let listed = segment.listed;

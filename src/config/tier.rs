@@ -19,7 +19,8 @@ configs! {
     /// The access key id of S3, or the storage account of Azure. Without keys, a node uses the cloud's environment
     /// variables, or the role of its pod or machine.
     ACCESS_KEY_ID: String = define("highwater.tier.access.key.id", "", TEXT);
-    /// Memory of each broker for reads from the bucket: records, indexes and manifests.
+    /// Memory of each broker for reads from the bucket: records, indexes and manifests. Unless it is set, a node with
+    /// little memory takes less.
     CACHE_BYTES: u64 = define("highwater.tier.cache.bytes", "134217728", at_least(16 << 20));
     /// How often the controller writes metadata and group offsets to the bucket, if they changed.
     CHECKPOINT_INTERVAL_MS: i64 = define("highwater.tier.checkpoint.interval.ms", "60000", at_least(100));
@@ -46,7 +47,8 @@ configs! {
     REQUEST_TIMEOUT_MS: i64 = define("highwater.tier.request.timeout.ms", "60000", int(100, 3_600_000));
     /// The secret access key of S3, or the account key of Azure.
     SECRET_ACCESS_KEY: String = define("highwater.tier.secret.access.key", "", SECRET);
-    /// Size of the objects that hold records. An upload keeps one object in memory.
+    /// Size of the objects that hold records. An upload keeps one object in memory. Unless it is set, a node with
+    /// little memory writes smaller objects.
     SEGMENT_BYTES: u64 = define("highwater.tier.segment.bytes", "33554432", int(1_024, 256 << 20));
     /// The session token that belongs to a temporary access key of S3.
     SESSION_TOKEN: String = define("highwater.tier.session.token", "", SECRET);
@@ -80,7 +82,10 @@ pub struct TierConfig {
     pub upload_interval: Duration,
     pub task_interval: Duration,
     pub segment_bytes: u64,
-    pub cache_bytes: u64,
+    /// Whether `segment_bytes` was set, and so applies on a node of any size.
+    pub is_segment_size_fixed: bool,
+    /// `None` leaves the size to the node's budget.
+    pub cache_bytes: Option<u64>,
     pub fetch_max_wait: Duration,
     pub list_offsets_timeout: Duration,
     pub checkpoint_interval: Duration,
@@ -128,7 +133,8 @@ impl TierConfig {
             upload_interval: millis(UPLOAD_INTERVAL_MS),
             task_interval: millis(TASK_INTERVAL_MS).min(TASK_INTERVAL_MAX),
             segment_bytes: given.get(SEGMENT_BYTES),
-            cache_bytes: given.get(CACHE_BYTES),
+            is_segment_size_fixed: given.explicit(SEGMENT_BYTES).is_some(),
+            cache_bytes: given.explicit(CACHE_BYTES),
             fetch_max_wait: millis(FETCH_WAIT_MS),
             list_offsets_timeout: millis(LIST_OFFSETS_TIMEOUT_MS),
             checkpoint_interval: millis(CHECKPOINT_INTERVAL_MS),

@@ -1,5 +1,6 @@
 //! A node's handle of the bucket: the store, its settings, and whether this node may write to it.
 
+use highwater_budget::{Share, pool};
 use highwater_config::tier::TierConfig;
 use highwater_ids::{BrokerId, ClusterId, RaftIndex};
 use highwater_metadata::image::Image;
@@ -15,6 +16,8 @@ use uuid::Uuid;
 
 /// A node that has started waits this long for the next checkpoint before it reports a problem.
 const FIRST_CHECKPOINT_WAIT: Duration = Duration::from_secs(180);
+/// A shortage of memory makes no segment smaller than this.
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 /// The reason why a node must not write to the bucket, nor rely on it for records that it drops.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -158,6 +161,12 @@ impl Bucket {
 
     pub fn config(&self) -> &TierConfig {
         &self.0.config
+    }
+
+    /// Returns the size of a segment that this node writes now.
+    pub fn segment_bytes(&self) -> u64 {
+        let affordable = (pool(Share::TierUploads).limit() as u64 / 2).max(SEGMENT_BYTES_MIN);
+        self.config().segment_bytes.min(if self.config().is_segment_size_fixed { u64::MAX } else { affordable })
     }
 
     /// Checks that this cluster owns the bucket, and that this node's store is that bucket.

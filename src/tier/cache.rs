@@ -9,6 +9,7 @@
 use super::error::TierError;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use highwater_budget::{Lease, Pool};
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::tiers::ObjectId;
 use highwater_platform::clock;
@@ -27,6 +28,8 @@ pub(crate) const TURN: Duration = Duration::from_millis(250);
 const TURN_MAX: Duration = Duration::from_millis(400);
 /// A value of at most this size waits for no turn, and its own has no longest time. Uploads need such lists too.
 pub(crate) const LIST_BYTES_MAX: u64 = 256 << 10;
+/// Small lists and checksums outlast records by this time, because one of them saves downloads for many reads.
+const LIST_ADVANTAGE: Duration = Duration::from_secs(60);
 /// The least that an entry counts, for the maps that hold it.
 const ENTRY_BYTES_MIN: u64 = 1 << 10;
 
@@ -34,8 +37,17 @@ const ENTRY_BYTES_MIN: u64 = 1 << 10;
 pub(crate) struct Key {
     pub partition: TopicPartition,
     pub object: ObjectId,
-    /// `None` for a manifest, a page, a state or the trailer of a segment.
-    pub chunk: Option<u64>,
+    pub part: ObjectPart,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum ObjectPart {
+    /// A manifest, a page, a state or the trailer of a segment.
+    List,
+    /// The piece of a segment with this number.
+    Piece(u64),
+    /// The checksums of the pieces of the chunk with this number.
+    Checksums(u64),
 }
 
 pub(crate) type Value = Arc<dyn Any + Send + Sync>;
@@ -63,7 +75,9 @@ pub(crate) enum Lookup {
 
 pub(crate) struct Cache {
     store: Store,
-    bytes_max: u64,
+    pool: Arc<Pool>,
+    /// The room that one reader needs. The cache has it under any pressure.
+    bytes_min: u64,
     entries: Mutex<Entries>,
 }
 
@@ -75,7 +89,7 @@ struct Entries {
     loading: HashMap<Key, SharedDownload>,
     /// The bytes of all entries and downloads.
     bytes: u64,
-    /// When a reader last found no room for a download that it needs.
+    /// When a reader last found no room for a download that it needs, or took the room of another.
     crowded_at: Option<Instant>,
 }
 
@@ -84,11 +98,21 @@ struct Entry {
     bytes: u64,
     loaded_at: Instant,
     protected_until: Instant,
+    /// The entry's place in the order of eviction.
+    rank: Instant,
+    _memory: Lease,
 }
 
 impl Cache {
-    pub(crate) fn new(store: Store, bytes_max: u64) -> Arc<Cache> {
-        Arc::new(Cache { store, bytes_max, entries: Mutex::default() })
+    pub(crate) fn new(store: Store, pool: &Arc<Pool>, bytes_min: u64) -> Arc<Cache> {
+        let cache = Arc::new(Cache { store, pool: pool.clone(), bytes_min, entries: Mutex::default() });
+        pool.trim_with(&cache, |cache| _ = cache.entries.lock().evict_to(cache.bytes_max(), Claim::Overdue));
+        cache
+    }
+
+    /// The other half of the pool is for the results of reads, and for the buffers of the store's client.
+    fn bytes_max(&self) -> u64 {
+        (self.pool.limit() as u64 / 2).max(self.bytes_min)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -96,7 +120,7 @@ impl Cache {
     }
 
     pub(crate) fn find(&self, key: Key) -> Option<Value> {
-        self.entries.lock().protect(key, clock::now() + PROTECTION)
+        self.entries.lock().protect(key, PROTECTION)
     }
 
     /// Returns a value, or begins its download if `bytes` can be freed. The download goes on if nobody waits for it.
@@ -109,7 +133,7 @@ impl Cache {
     ) -> Lookup {
         let (now, reserved) = (clock::now(), self.charge(bytes));
         let mut entries = self.entries.lock();
-        if let Some(value) = entries.protect(key, now + PROTECTION) {
+        if let Some(value) = entries.protect(key, PROTECTION) {
             return Lookup::Found(value);
         }
         if let Some(loading) = entries.loading.get(&key) {
@@ -118,22 +142,23 @@ impl Cache {
         if claim == Claim::ReadAhead && entries.crowded_at.is_some_and(|at| now < at + TURN) {
             return Lookup::NoRoom;
         }
-        if !entries.evict_to(self.bytes_max - reserved, claim) {
+        if !entries.evict_to(self.bytes_max().saturating_sub(reserved), claim) {
             if claim != Claim::ReadAhead {
                 entries.crowded_at = Some(now);
             }
             return Lookup::NoRoom;
         }
         entries.bytes += reserved;
-        let (cache, download) = (self.clone(), download());
+        let (cache, mut memory, download) = (self.clone(), self.pool.charge(bytes as usize), download());
         let task = self.store.spawn(async move {
             let outcome = download.await;
             let mut entries = cache.entries.lock();
             entries.loading.remove(&key);
             entries.bytes -= reserved;
             outcome.map(|(value, bytes)| {
-                entries.insert(key, value.clone(), cache.charge(bytes));
-                entries.evict_to(cache.bytes_max, Claim::Overdue);
+                memory.resize(bytes.max(ENTRY_BYTES_MIN) as usize);
+                entries.insert(key, value.clone(), cache.charge(bytes), memory);
+                entries.evict_to(cache.bytes_max(), Claim::Overdue);
                 value
             })
         });
@@ -145,15 +170,15 @@ impl Cache {
 
     /// Keeps a value that this broker has just uploaded, if there is room.
     pub(crate) fn insert(&self, key: Key, value: Value, bytes: u64) {
-        let (mut entries, bytes) = (self.entries.lock(), self.charge(bytes));
-        if entries.evict_to(self.bytes_max - bytes, Claim::Overdue) {
-            entries.insert(key, value, bytes);
+        let (mut entries, bytes, bytes_max) = (self.entries.lock(), bytes.max(ENTRY_BYTES_MIN), self.bytes_max());
+        if bytes <= bytes_max / 2 && entries.evict_to(bytes_max - bytes, Claim::Overdue) {
+            entries.insert(key, value, bytes, self.pool.charge(bytes as usize));
         }
     }
 
     /// Lets any download evict an entry, because a reader has passed its end.
     pub(crate) fn release(&self, key: Key) {
-        self.entries.lock().protect(key, clock::now());
+        self.entries.lock().protect(key, Duration::ZERO);
     }
 
     /// Forgets a value that a newer one has replaced, unless it is in use.
@@ -164,9 +189,10 @@ impl Cache {
         }
     }
 
-    /// A single value counts as half of the cache at most. Otherwise a huge one could never be read.
+    /// A single value counts as half of the cache at most. Otherwise a huge one could never be read. The pool
+    /// counts all of it.
     fn charge(&self, bytes: u64) -> u64 {
-        bytes.max(ENTRY_BYTES_MIN).min(self.bytes_max / 2)
+        bytes.max(ENTRY_BYTES_MIN).min(self.bytes_max() / 2)
     }
 }
 
@@ -182,26 +208,28 @@ impl Entry {
 }
 
 impl Entries {
-    fn protect(&mut self, key: Key, until: Instant) -> Option<Value> {
+    fn protect(&mut self, key: Key, time: Duration) -> Option<Value> {
         let entry = self.ready.get_mut(&key)?;
-        self.order.remove(&(entry.protected_until, key));
-        self.order.insert((until, key));
-        entry.protected_until = until;
+        let is_list = !matches!(key.part, ObjectPart::Piece(_)) && entry.bytes <= LIST_BYTES_MAX / 2;
+        self.order.remove(&(entry.rank, key));
+        entry.protected_until = clock::now() + time;
+        entry.rank = entry.protected_until + if is_list && !time.is_zero() { LIST_ADVANTAGE } else { Duration::ZERO };
+        self.order.insert((entry.rank, key));
         Some(entry.value.clone())
     }
 
-    fn insert(&mut self, key: Key, value: Value, bytes: u64) {
+    fn insert(&mut self, key: Key, value: Value, bytes: u64, memory: Lease) {
         self.remove(key);
-        let loaded_at = clock::now();
-        let protected_until = loaded_at + PROTECTION;
-        self.ready.insert(key, Entry { value, bytes, loaded_at, protected_until });
-        self.order.insert((protected_until, key));
+        let now = clock::now();
+        self.ready
+            .insert(key, Entry { value, bytes, loaded_at: now, protected_until: now, rank: now, _memory: memory });
+        self.protect(key, PROTECTION);
         self.bytes += bytes;
     }
 
     fn remove(&mut self, key: Key) {
         if let Some(entry) = self.ready.remove(&key) {
-            self.order.remove(&(entry.protected_until, key));
+            self.order.remove(&(entry.rank, key));
             self.bytes -= entry.bytes;
         }
     }
@@ -221,6 +249,11 @@ impl Entries {
             }
         }
         if left <= bytes {
+            if evicted.last().and_then(|key| self.ready.get(key)).is_some_and(|entry| entry.protected_until > now)
+                && claim == Claim::Overdue
+            {
+                self.crowded_at = Some(now);
+            }
             evicted.into_iter().for_each(|key| self.remove(key));
         }
         left <= bytes

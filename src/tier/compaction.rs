@@ -10,8 +10,8 @@ use super::error::TierError;
 use super::manifest::SegmentRef;
 use super::remote::CachedObjects;
 use super::revision::NextRevision;
+use super::scan::{SegmentScan, transfer_memory};
 use super::segment::SegmentBuilder;
-use bytes::Bytes;
 use highwater_ids::Offset;
 use highwater_log::config::LogConfig;
 use highwater_log::partition::compaction::detached::{BatchFilter, KeyReader};
@@ -57,10 +57,9 @@ pub async fn compact(next: &mut NextRevision, rules: &PassRules) -> Result<bool,
     let clean_end = filter.covered_end();
     let covered = segments.partition_point(|segment| segment.base < clean_end);
     let mut compacted = Vec::new();
-    for group in plan::groups(&closed[..covered], next.objects.remote.bucket.config().segment_bytes, &rules.config) {
-        let segment;
-        (filter, segment) = rewrite(next, filter, &segments[group]).await?;
-        compacted.push(segment);
+    let bytes_max = next.objects.remote.bucket.segment_bytes();
+    for group in plan::groups(&closed[..covered], bytes_max, &rules.config) {
+        filter = rewrite(next, filter, &segments[group], bytes_max, &mut compacted).await?;
     }
     compacted.extend(&segments[covered..]);
 
@@ -106,12 +105,19 @@ async fn read_keys(
     let count = dirty.first().map_or(0, |first| end - first.base);
     let mut keys = KeyReader::new(rules.map_bytes_max, count.unsigned_abs(), clean_end..end);
     for segment in dirty {
-        let (batches, aborted) = download(objects, segment).await?;
-        keys = on_thread(move || {
-            keys.read(&batches, &aborted);
-            keys
-        })
-        .await?;
+        objects.remote.download_limit.take(segment.bytes).await;
+        let _memory = transfer_memory(SegmentScan::memory_bytes(segment)).await;
+        let mut scan = SegmentScan::open(objects.uncached(), *segment).await?;
+        while !keys.is_full()
+            && let Some(batches) = scan.next_batches().await?
+        {
+            let aborted: Vec<_> = scan.trailer.aborted().collect();
+            keys = on_thread(move || {
+                keys.read(&batches, &aborted);
+                keys
+            })
+            .await?;
+        }
         if keys.is_full() {
             break;
         }
@@ -119,46 +125,61 @@ async fn read_keys(
     Ok(keys.into_filter(rules.now_ms, rules.config.delete_retention_ms))
 }
 
-/// Returns one segment with the survivors of a group. A single segment that loses nothing stays as it is.
+/// Adds one segment with the survivors of a group to `compacted`. A single segment that loses nothing stays as it is.
+/// A segment that is too large for this node's memory becomes several.
 async fn rewrite(
     next: &NextRevision,
     mut filter: BatchFilter,
     group: &[SegmentRef],
-) -> Result<(BatchFilter, SegmentRef), TierError> {
+    bytes_max: u64,
+    compacted: &mut Vec<SegmentRef>,
+) -> Result<BatchFilter, TierError> {
     let (first, end, tiered_end) = (group[0], group[group.len() - 1].end, next.manifest.end);
-    let (mut builder, mut is_changed) = (SegmentBuilder::new(first.base, 0), group.len() > 1);
+    let bytes: u64 = group.iter().map(|segment| segment.bytes).sum();
+    let scan_bytes = group.iter().map(SegmentScan::memory_bytes).fold(0, u64::max);
+    let built_bytes = if bytes > bytes_max + scan_bytes { bytes_max.max(scan_bytes) } else { bytes };
+    next.objects.remote.download_limit.take(bytes).await;
+    let _memory = transfer_memory(scan_bytes + built_bytes).await;
+    let (mut builder, mut is_changed) = (SegmentBuilder::new(first.base, built_bytes as usize), group.len() > 1);
+    let newest_ms = group.iter().map(|segment| segment.newest_ms).fold(-1, i64::max);
     let mut all_aborted = BTreeMap::new();
     for segment in group {
-        let (batches, aborted) = download(&next.objects, segment).await?;
-        for row in &aborted {
-            all_aborted.entry(row.marker_offset).or_insert(*row);
+        let mut scan = SegmentScan::open(next.objects.uncached(), *segment).await?;
+        // Below the covered end no aborted record is left.
+        for row in scan.trailer.aborted().filter(|row| row.marker_offset >= filter.covered_end()) {
+            all_aborted.entry(row.marker_offset).or_insert(row);
         }
-        (filter, builder, is_changed) = on_thread(move || {
-            let changes = filter.filter(&batches, &aborted, tiered_end, |header, batch| builder.add(header, batch));
-            (filter, builder, is_changed || changes)
-        })
-        .await?;
+        while let Some(batches) = scan.next_batches().await? {
+            let built = builder.offsets();
+            let is_full = built_bytes < bytes && builder.bytes() + batches.len() as u64 > built_bytes;
+            if is_full && !built.is_empty() && built.end < end {
+                compacted.push(put(next, builder, built.end, &all_aborted, newest_ms).await?);
+                (builder, is_changed) = (SegmentBuilder::new(built.end, built_bytes as usize), true);
+            }
+            let aborted: Vec<_> = scan.trailer.aborted().collect();
+            (filter, builder, is_changed) = on_thread(move || {
+                let changes = filter.filter(&batches, &aborted, tiered_end, |header, batch| builder.add(header, batch));
+                (filter, builder, is_changed || changes)
+            })
+            .await?;
+        }
     }
-    if !is_changed {
-        return Ok((filter, first));
-    }
-    // Below the covered end no aborted record is left.
-    let aborted: Vec<_> = all_aborted.into_values().filter(|row| row.marker_offset >= filter.covered_end()).collect();
-    let newest_ms = group.iter().map(|segment| segment.newest_ms).fold(-1, i64::max);
+    compacted.push(if is_changed { put(next, builder, end, &all_aborted, newest_ms).await? } else { first });
+    Ok(filter)
+}
+
+async fn put(
+    next: &NextRevision,
+    builder: SegmentBuilder,
+    end: Offset,
+    aborted: &BTreeMap<Offset, AbortedTransaction>,
+    newest_ms: i64,
+) -> Result<SegmentRef, TierError> {
+    let aborted: Vec<_> = aborted.values().copied().collect();
     let segment = builder.finish(next.new_id(), end, &aborted, newest_ms);
     let listed = segment.listed;
     next.objects.put_segment(segment).await?;
-    Ok((filter, listed))
-}
-
-/// Downloads past the cache, so that a pass does not evict the chunks of consumers.
-async fn download(
-    objects: &CachedObjects,
-    segment: &SegmentRef,
-) -> Result<(Bytes, Vec<AbortedTransaction>), TierError> {
-    objects.remote.download_limit.take(segment.bytes).await;
-    let (trailer, batches) = objects.uncached().whole_segment(segment).await?;
-    Ok((batches, trailer.aborted().collect()))
+    Ok(listed)
 }
 
 async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, TierError> {

@@ -14,6 +14,8 @@ pub enum TierError {
     TimedOut,
     #[error("the object is not in the cache")]
     NotCached,
+    #[error("the read needs {0} bytes of memory")]
+    NeedsMemory(usize),
     #[error("this node has no bucket; set highwater.tier.url as on the other nodes")]
     NoBucket,
 }
@@ -53,7 +55,11 @@ impl TierError {
     pub fn damaged_object(&self) -> Option<&str> {
         match self {
             TierError::Missing(name) | TierError::Damaged { name, .. } => Some(name),
-            TierError::Store(_) | TierError::TimedOut | TierError::NotCached | TierError::NoBucket => None,
+            TierError::Store(_)
+            | TierError::TimedOut
+            | TierError::NotCached
+            | TierError::NeedsMemory(_)
+            | TierError::NoBucket => None,
         }
     }
 }

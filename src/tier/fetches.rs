@@ -14,6 +14,7 @@ use super::read_queue::ReadQueue;
 use super::remote::{Remote, Urgency};
 use super::segment::BLOCK_BYTES;
 use futures::FutureExt;
+use highwater_budget::{Lease, Pool};
 use highwater_ids::*;
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_platform::log_limit::LogLimit;
@@ -21,6 +22,7 @@ use highwater_platform::{clock, threads};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -30,6 +32,8 @@ const READS_MAX: usize = 4_096;
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a result waits for its fetch. Afterwards its chunk may still be in the cache.
 const RESULT_KEPT: Duration = Duration::from_secs(1);
+/// A read leaves the queue if no fetch has asked for it for this long. Its result would only take the room of others.
+const INTEREST_INTERVAL: Duration = Duration::from_secs(2);
 /// A failure is reported after this pause, because clients fetch again at once.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 /// How long a failure counts as recent.
@@ -40,7 +44,9 @@ const EXTRA_BYTES: usize = BLOCK_BYTES as usize;
 type Position = (TopicPartition, Offset);
 
 enum Read {
-    Running,
+    Running {
+        is_wanted: bool,
+    },
     /// Dropping the sender frees the result's memory.
     Done {
         result: Result<RemoteBatches, TierError>,
@@ -57,10 +63,9 @@ pub struct RemoteFetches {
 
 impl RemoteFetches {
     pub fn new(remote: &Remote) -> Arc<RemoteFetches> {
-        let bytes = usize::try_from(remote.bucket.config().cache_bytes / 8).unwrap_or(usize::MAX);
         Arc::new(RemoteFetches {
             reads: Mutex::default(),
-            queue: ReadQueue::new(bytes.max(READ_BYTES_MAX + EXTRA_BYTES), READ_TIMEOUT),
+            queue: ReadQueue::new(result_bytes(&remote.pool), READ_TIMEOUT),
             failure_log: LogLimit::default(),
             failed_at: Mutex::default(),
         })
@@ -73,26 +78,23 @@ impl RemoteFetches {
         log: &RemoteLog,
         from: Offset,
         limits: ReadLimits,
-        wake: impl FnOnce() + Send + 'static,
+        wake: impl Fn() + Send + Sync + 'static,
     ) -> Result<Chunk, TierError> {
         if limits.max_bytes == 0 && !limits.at_least_one {
             return Ok(Chunk { rest: Remaining::AboveLimit, ..Chunk::default() });
         }
         let position = (log.objects.partition, from);
-        let pending = || Ok(Chunk { rest: Remaining::InBucket, ..Chunk::default() });
-        let known = self.take(position);
-        let result = match known {
-            Some(Read::Running) => return pending(),
-            Some(Read::Done { result, .. }) => result,
+        let result = match self.take(position, limits) {
+            Some(result) => result,
             None => match log.with(Urgency::CachedOnly).read(from, limits.max_bytes).now_or_never() {
-                Some(Ok(batches)) => Ok(batches),
+                Some(Ok(batches)) => Ok(batches.fit(limits)),
                 Some(Err(_)) | None => {
                     self.begin(log.clone(), position, limits.max_bytes, wake);
-                    return pending();
+                    Ok(pending())
                 }
             },
         };
-        let chunk = result?.fit(limits);
+        let chunk = result?;
         log.objects.remote.counts.read_bytes.add(chunk.bytes.len() as u64);
         Ok(chunk)
     }
@@ -128,39 +130,125 @@ impl RemoteFetches {
         }
     }
 
-    /// Removes and returns a finished read. A running one stays.
-    fn take(&self, position: Position) -> Option<Read> {
-        let mut reads = self.reads.lock();
-        if matches!(reads.get(&position)?, Read::Running) { Some(Read::Running) } else { reads.remove(&position) }
+    /// Returns the outcome of a read that was begun. Its result stays if the fetch has no room for the first batch.
+    fn take(&self, position: Position, limits: ReadLimits) -> Option<Result<Chunk, TierError>> {
+        let result = match self.reads.lock().get_mut(&position)? {
+            Read::Running { is_wanted } => {
+                *is_wanted = true;
+                return Some(Ok(pending()));
+            }
+            Read::Done { result, .. } => result.clone(),
+        };
+        let chunk = result.map(|batches| batches.fit(limits));
+        if limits.at_least_one || !chunk.as_ref().is_ok_and(|chunk| chunk.bytes.is_empty()) {
+            self.drop_result(position);
+        }
+        Some(chunk)
     }
 
-    fn begin(self: &Arc<Self>, log: RemoteLog, position: Position, bytes: usize, wake: impl FnOnce() + Send + 'static) {
+    fn drop_result(&self, position: Position) {
+        let mut reads = self.reads.lock();
+        if matches!(reads.get(&position), Some(Read::Done { .. })) {
+            reads.remove(&position);
+        }
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        log: RemoteLog,
+        position: Position,
+        bytes: usize,
+        wake: impl Fn() + Send + Sync + 'static,
+    ) {
         {
             let mut reads = self.reads.lock();
             if reads.len() >= READS_MAX || reads.contains_key(&position) {
                 return;
             }
-            reads.insert(position, Read::Running);
+            reads.insert(position, Read::Running { is_wanted: true });
         }
         let (fetches, store) = (self.clone(), log.objects.remote.bucket.store().clone());
         store.spawn(async move {
-            let bytes = bytes.min(READ_BYTES_MAX);
-            let (result, memory) =
-                match fetches.queue.run((bytes + EXTRA_BYTES) as u32, log.read(position.1, bytes)).await {
-                    Ok((batches, memory)) => (Ok(batches), Some(memory)),
-                    Err(error) => {
-                        fetches.note_failure(&log, &error);
-                        tokio::time::sleep(FAILURE_PAUSE).await;
-                        (Err(error), None)
-                    }
-                };
+            let has_begun = AtomicBool::new(false);
+            let outcome = tokio::select! {
+                biased;
+                outcome = fetches.download(&log, position.1, bytes, &has_begun) => outcome,
+                () = fetches.until_unwanted(position, &has_begun, &wake) => return wake(),
+            };
+            let (result, memory) = match outcome {
+                Ok((batches, memory)) => (Ok(batches), Some(memory)),
+                Err(error) => {
+                    fetches.note_failure(&log, &error);
+                    tokio::time::sleep(FAILURE_PAUSE).await;
+                    (Err(error), None)
+                }
+            };
             let (sender, taken) = oneshot::channel();
             fetches.reads.lock().insert(position, Read::Done { result, _taken: sender });
             wake();
             if tokio::time::timeout(RESULT_KEPT, taken).await.is_err() {
-                fetches.take(position);
+                fetches.drop_result(position);
             }
             drop(memory);
         });
     }
+
+    /// Reads in turn. Returns the result's memory too, in the queue and in the node's pool.
+    async fn download(
+        &self,
+        log: &RemoteLog,
+        from: Offset,
+        bytes: usize,
+        has_begun: &AtomicBool,
+    ) -> Result<(RemoteBatches, [Lease; 2]), TierError> {
+        let remote = &log.objects.remote;
+        let bytes = bytes.min(READ_BYTES_MAX).min(remote.piece_bytes as usize);
+        let mut needed = bytes + EXTRA_BYTES;
+        loop {
+            self.queue.memory.fix_limit(result_bytes(&remote.pool));
+            has_begun.store(false, Ordering::Relaxed);
+            let read = async move {
+                has_begun.store(true, Ordering::Relaxed);
+                let counted = remote.pool.charge(needed);
+                Ok((log.read_within(from, bytes, needed).await?, counted))
+            };
+            match self.queue.run(needed, read).await {
+                Err(TierError::NeedsMemory(more)) => needed = more,
+                Err(error) => return Err(error),
+                Ok(((batches, counted), queued)) => {
+                    let mut memory = [counted, queued];
+                    memory.iter_mut().for_each(|lease| lease.resize(batches.buffer_bytes));
+                    return Ok((batches, memory));
+                }
+            }
+        }
+    }
+
+    /// Removes a queued read once its fetch is gone. A parked fetch is woken, so that it asks again.
+    async fn until_unwanted(&self, position: Position, has_begun: &AtomicBool, wake: &(impl Fn() + Sync)) {
+        loop {
+            tokio::time::sleep(INTEREST_INTERVAL).await;
+            if has_begun.load(Ordering::Relaxed) {
+                continue;
+            }
+            {
+                let mut reads = self.reads.lock();
+                let before = reads.insert(position, Read::Running { is_wanted: false });
+                if !matches!(before, Some(Read::Running { is_wanted: true })) {
+                    reads.remove(&position);
+                    return;
+                }
+            }
+            wake();
+        }
+    }
+}
+
+fn pending() -> Chunk {
+    Chunk { rest: Remaining::InBucket, ..Chunk::default() }
+}
+
+/// Returns the memory for results: an eighth of a large pool, and up to half of a small one.
+fn result_bytes(pool: &Pool) -> usize {
+    (pool.limit() / 8).max((pool.limit() / 2).min(4 * READ_BYTES_MAX))
 }

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `bucket`, `probe` | the node's store, and whether the node may write to it |
 //! | `name`, `frame`, `manifest`, `segment`, `state` | the names and formats of a partition's objects |
-//! | `objects`, `verify` | downloads and checks, without a cache |
+//! | `objects`, `scan`, `verify` | downloads and checks, without a cache |
 //! | `remote`, `cache`, `rate_limit`, `counts` | the memory, limits and counters that all partitions share |
 //! | `fetches`, `read_queue`, `read`, `search` | reads by offset and by time |
 //! | `checkpoint` | the metadata from which a cluster is restored |
@@ -39,6 +39,7 @@ mod read_queue;
 pub mod rebuild;
 pub mod remote;
 pub mod revision;
+pub mod scan;
 mod search;
 pub mod segment;
 pub mod state;

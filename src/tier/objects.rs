@@ -1,11 +1,13 @@
 //! Downloads and checks the objects of one partition, without a cache.
 
 use super::error::{FormatError, TierError};
+use super::frame;
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
 use super::name::{self, ObjectKind, object_name};
-use super::segment::{Trailer, chunk_range};
+use super::segment::{Trailer, chunk_range, compare_checksum};
 use super::state::EndState;
 use bytes::Bytes;
+use crc_fast::{CrcAlgorithm, Digest};
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::tiers::{ObjectId, TierSummary};
 use highwater_platform::store::Store;
@@ -15,10 +17,12 @@ use std::ops::Range;
 const LIST_BYTES_MAX: u64 = 64 << 20;
 /// The state of two million producers, more than a log remembers.
 pub const STATE_BYTES_MAX: u64 = 384 << 20;
+/// The bytes of one request while a chunk is checked in pieces. No piece is larger.
+pub(crate) const WINDOW_BYTES: u64 = 1 << 20;
 
 #[derive(Clone)]
 pub struct Objects {
-    store: Store,
+    pub(crate) store: Store,
     partition: TopicPartition,
 }
 
@@ -75,7 +79,7 @@ impl Objects {
     }
 
     /// Returns the trailer and the batches of a segment, with one request.
-    pub async fn whole_segment(&self, segment: &SegmentRef) -> Result<(Trailer, Bytes), TierError> {
+    pub(crate) async fn whole_segment(&self, segment: &SegmentRef) -> Result<(Trailer, Bytes), TierError> {
         self.load(segment.id, ObjectKind::Segment, segment.object_bytes(), |bytes| Trailer::split(segment, bytes)).await
     }
 
@@ -85,9 +89,37 @@ impl Objects {
     }
 
     pub(crate) async fn chunk(&self, segment: &SegmentRef, trailer: &Trailer, number: u64) -> Result<Bytes, TierError> {
-        let bytes = self.range(segment, chunk_range(segment, number)).await?;
-        trailer.check_chunk(number, &bytes).map_err(|reason| self.damaged(segment.id, ObjectKind::Segment, reason))?;
-        Ok(bytes)
+        self.piece(segment, chunk_range(segment, number), trailer.checksums.get(number as usize).copied()).await
+    }
+
+    /// Checks a chunk without holding all of it, and returns a checksum for each of its pieces.
+    pub(crate) async fn piece_checksums(
+        &self,
+        segment: &SegmentRef,
+        trailer: &Trailer,
+        number: u64,
+        piece_bytes: u64,
+    ) -> Result<Vec<u32>, TierError> {
+        let (chunk, mut whole, mut checksums) =
+            (chunk_range(segment, number), Digest::new(CrcAlgorithm::Crc32Iscsi), Vec::new());
+        for start in chunk.clone().step_by(WINDOW_BYTES as usize) {
+            let bytes = self.range(segment, start..chunk.end.min(start + WINDOW_BYTES)).await?;
+            whole.update(&bytes);
+            checksums.extend(bytes.chunks(piece_bytes as usize).map(frame::checksum));
+        }
+        let checked = compare_checksum(trailer.checksums.get(number as usize), whole.finalize() as u32, chunk.start);
+        checked.map(|()| checksums).map_err(|reason| self.damaged(segment.id, ObjectKind::Segment, reason))
+    }
+
+    pub(crate) async fn piece(
+        &self,
+        segment: &SegmentRef,
+        range: Range<u64>,
+        checksum: Option<u32>,
+    ) -> Result<Bytes, TierError> {
+        let bytes = self.range(segment, range.clone()).await?;
+        let checked = compare_checksum(checksum.as_ref(), frame::checksum(&bytes), range.start);
+        checked.map(|()| bytes).map_err(|reason| self.damaged(segment.id, ObjectKind::Segment, reason))
     }
 
     pub async fn put(&self, id: ObjectId, kind: ObjectKind, parts: Vec<Bytes>) -> Result<(), TierError> {

@@ -1,16 +1,16 @@
 //! Reads batches from the segments in the bucket.
 //!
 //! ```text
-//! manifest ─→ page ─→ trailer: the block of the offset ─→ chunks ─→ a copy of the batches ─→ fit: the fetch's limits
+//! manifest ─→ page ─→ trailer: the block of the offset ─→ pieces ─→ a copy of the batches ─→ fit: the fetch's limits
 //! ```
 //!
-//! A reader holds one chunk at a time and copies from it, so a slow client keeps nothing of the cache.
+//! A reader holds one piece at a time and copies from it, so a slow client keeps nothing of the cache.
 
 use super::error::{FormatError, TierError};
 use super::manifest::SegmentRef;
 use super::name::ObjectKind;
 use super::remote::{CachedObjects, OpenSegment, Urgency};
-use super::segment::{BLOCK_BYTES, CHUNK_BYTES, chunk_range};
+use super::segment::BLOCK_BYTES;
 use bytes::Bytes;
 use futures::future::join_all;
 use highwater_ids::*;
@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 /// The most bytes of one read, because it may run on a thread that serves all clients. A larger batch is read whole.
 pub(crate) const READ_BYTES_MAX: usize = 2 << 20;
-/// The chunks that are downloaded ahead of a sequential reader.
-const CHUNKS_AHEAD: usize = 4;
+/// The pieces that are downloaded ahead of a sequential reader.
+const PIECES_AHEAD: usize = 4;
 
 /// The part of one partition that is read from the bucket, at one revision.
 #[derive(Clone)]
@@ -40,6 +40,8 @@ pub struct RemoteLog {
 #[derive(Clone, Debug, Default)]
 pub struct RemoteBatches {
     pub(crate) bytes: Bytes,
+    /// The size of the allocation of which `bytes` is a part.
+    pub(crate) buffer_bytes: usize,
     /// The aborted transactions that reach into the batches.
     pub(crate) aborted: Vec<AbortedTransaction>,
 }
@@ -62,7 +64,17 @@ impl RemoteLog {
     /// Reads about `max_bytes`, and at least one batch, from the first batch with records that ends above `from`. If
     /// compaction has left no such batch, returns the empty one at the tiered end, which moves the consumer there.
     pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<RemoteBatches, TierError> {
-        let read = self.read_listed(from, max_bytes).await;
+        self.read_within(from, max_bytes, usize::MAX).await
+    }
+
+    /// As [`RemoteLog::read`], but fails with [`TierError::NeedsMemory`] before it copies more than `leased_bytes`.
+    pub(crate) async fn read_within(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        leased_bytes: usize,
+    ) -> Result<RemoteBatches, TierError> {
+        let read = self.read_listed(from, max_bytes, leased_bytes).await;
         if read.as_ref().is_err_and(TierError::is_missing) && self.objects.remote.bucket.is_read_only() {
             // The bucket's owner may have replaced the object, so the next attempt looks for a later manifest.
             self.objects.forget(self.stored.manifest);
@@ -70,19 +82,28 @@ impl RemoteLog {
         read
     }
 
-    async fn read_listed(&self, mut from: Offset, max_bytes: usize) -> Result<RemoteBatches, TierError> {
+    async fn read_listed(
+        &self,
+        mut from: Offset,
+        max_bytes: usize,
+        leased_bytes: usize,
+    ) -> Result<RemoteBatches, TierError> {
         let mut last_empty = Bytes::new();
         while let Some(segment) = self.segment_from(from, i64::MIN).await? {
             let open = self.objects.open(segment).await?;
             let (trailer, block) = (&open.trailer, open.trailer.block_of(from));
             let wanted = BLOCK_BYTES + max_bytes.min(READ_BYTES_MAX) as u64;
-            // Only the first block may cross into another chunk. The fetch may not take all of the copy, and the next one
-            // must not need a chunk that this one has passed.
-            let chunk_end = trailer.position_of(block + 1).next_multiple_of(CHUNK_BYTES);
-            let end = (trailer.position_of(block) + wanted).min(chunk_end).min(segment.bytes);
+            // Only the first block may cross into another piece. The fetch may not take all of the copy, and the next one
+            // must not need a piece that this one has passed.
+            let piece_end = trailer.position_of(block + 1).next_multiple_of(self.objects.remote.piece_bytes);
+            let end = (trailer.position_of(block) + wanted).min(piece_end).min(segment.bytes);
             // The copy ends with a block, so that it holds only whole batches.
             let last = trailer.blocks.partition_point(|one| one.position <= end).max(block + 2) - 1;
             let range = trailer.position_of(block)..if end == segment.bytes { end } else { trailer.position_of(last) };
+            let buffer_bytes = (range.end - range.start) as usize;
+            if buffer_bytes > leased_bytes {
+                return Err(TierError::NeedsMemory(buffer_bytes));
+            }
             let bytes = self.copy(segment, &open, range.clone()).await?;
             let mut found = self.batches_in(&segment, &bytes)?;
             found.retain(|batch| batch.header.end_offset() > from && batch.header.base_offset < self.stored.end);
@@ -96,13 +117,15 @@ impl RemoteLog {
                 (from, last_empty) = (offsets.end, Bytes::copy_from_slice(last.of(&bytes)));
                 continue;
             }
-            if self.objects.urgency == Urgency::CachedOnly || range.end == segment.bytes {
+            // A small piece serves one read, so its reader would never find the next one in the cache.
+            let has_used_piece = !self.objects.remote.has_whole_chunks() && self.objects.urgency == Urgency::Needed;
+            if self.objects.urgency == Urgency::CachedOnly || range.end == segment.bytes || has_used_piece {
                 self.read_ahead(segment, range.end);
             }
             let aborted = trailer.aborted().filter(|row| row.marker_offset >= from && row.first_offset < offsets.end);
-            return Ok(RemoteBatches { bytes: join(&bytes, &found), aborted: aborted.collect() });
+            return Ok(RemoteBatches { bytes: join(&bytes, &found), buffer_bytes, aborted: aborted.collect() });
         }
-        Ok(RemoteBatches { bytes: last_empty, aborted: Vec::new() })
+        Ok(RemoteBatches { buffer_bytes: last_empty.len(), bytes: last_empty, aborted: Vec::new() })
     }
 
     /// Returns the first segment that ends above `offset` and has a timestamp of at least `timestamp_ms`.
@@ -136,13 +159,14 @@ impl RemoteLog {
         let mut bytes = Vec::new();
         let mut position = range.start;
         while position < range.end {
-            let number = position / CHUNK_BYTES;
-            let (chunk, whole) = (self.objects.chunk(segment, open, number).await?, chunk_range(&segment, number));
+            let number = position / self.objects.remote.piece_bytes;
+            let piece = self.objects.piece(segment, open, number).await?;
+            let whole = self.objects.remote.piece_range(&segment, number);
             let end = range.end.min(whole.end);
             bytes.reserve_exact((range.end - position) as usize);
-            bytes.extend_from_slice(&chunk[(position - whole.start) as usize..(end - whole.start) as usize]);
-            // The reader's turn ends here even if it misses the next chunk, and must download this one again. Otherwise
-            // the chunk would take room while its reader waits behind all others.
+            bytes.extend_from_slice(&piece[(position - whole.start) as usize..(end - whole.start) as usize]);
+            // The reader's turn ends here even if it misses the next piece, and must download this one again. Otherwise
+            // the piece would take room while its reader waits behind all others.
             if end == whole.end || self.objects.urgency == Urgency::Search {
                 self.objects.release(&segment, number);
             }
@@ -157,14 +181,14 @@ impl RemoteLog {
             .map_err(|error| self.objects.uncached().damaged(segment.id, ObjectKind::Segment, FormatError::new(error)))
     }
 
-    /// Downloads the chunks behind a position in the background, as far as there is spare memory. A reader that meets
+    /// Downloads the pieces behind a position in the background, as far as there is spare memory. A reader that meets
     /// a failure later tries again and reports it.
     fn read_ahead(&self, mut segment: SegmentRef, position: u64) {
-        let log = self.with(Urgency::ReadAhead);
+        let (log, piece_bytes) = (self.with(Urgency::ReadAhead), self.objects.remote.piece_bytes);
         self.objects.remote.bucket.store().spawn(async move {
-            let (mut wanted, mut number) = (Vec::new(), position.div_ceil(CHUNK_BYTES));
-            while wanted.len() < CHUNKS_AHEAD {
-                if number * CHUNK_BYTES < segment.bytes.max(1) {
+            let (mut wanted, mut number) = (Vec::new(), position.div_ceil(piece_bytes));
+            while wanted.len() < PIECES_AHEAD {
+                if number * piece_bytes < segment.bytes.max(1) {
                     wanted.push((segment, number));
                     number += 1;
                     continue;
@@ -176,7 +200,7 @@ impl RemoteLog {
             }
             let objects = &log.objects;
             let load = |(segment, number)| async move {
-                objects.chunk(segment, &objects.open(segment).await?, number).await.map(drop)
+                objects.piece(segment, &objects.open(segment).await?, number).await.map(drop)
             };
             join_all(wanted.into_iter().map(load)).await;
         });
@@ -220,6 +244,9 @@ impl RemoteBatches {
             next.is_some_and(|next| *next <= (row.producer, row.marker_offset))
         };
         let aborted = self.aborted.iter().filter(has_batch).copied().collect();
-        Chunk { bytes: self.bytes.slice(..length), records, rest, aborted, ..Chunk::default() }
+        // A response counts only its own bytes, so it must not keep a much larger buffer alive.
+        let is_most = length >= self.buffer_bytes - self.buffer_bytes / 8;
+        let bytes = if is_most { self.bytes.slice(..length) } else { Bytes::copy_from_slice(&self.bytes[..length]) };
+        Chunk { bytes, records, rest, aborted, ..Chunk::default() }
     }
 }

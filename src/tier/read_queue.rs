@@ -1,16 +1,19 @@
 //! The queue in which reads from the bucket wait for the memory of their results.
 
 use super::error::TierError;
+use highwater_budget::{Lease, Pool, Share};
 use highwater_platform::store::StoreErrorKind;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
 
 /// The store hangs once so many reads in a row have timed out. A single one may have met a bad object.
 const TIMEOUTS_OF_A_HANG: u32 = 2;
 
 pub(crate) struct ReadQueue {
-    memory: Semaphore,
+    /// The part of the node's pool that results may take.
+    pub memory: Arc<Pool>,
     /// A read gives up this long after it got its memory. The wait for other readers is no fault of the store.
     timeout: Duration,
     store_hangs: Notify,
@@ -26,23 +29,23 @@ struct Outcomes {
 
 impl ReadQueue {
     pub(crate) fn new(bytes: usize, timeout: Duration) -> ReadQueue {
-        let memory = Semaphore::new(bytes.min(Semaphore::MAX_PERMITS));
+        let memory = Pool::new(Share::TierCache, bytes);
         ReadQueue { memory, timeout, store_hangs: Notify::new(), outcomes: Mutex::default() }
     }
 
-    /// Runs `read` once `bytes` are free. They stay taken until the permit is dropped.
+    /// Runs `read` once `bytes` are free. They stay taken until the lease is dropped.
     ///
     /// If the store hangs, the waiting reads fail at once. Otherwise they would time out one after the other, and the
     /// last client would hear of it only after minutes.
     pub(crate) async fn run<T>(
         &self,
-        bytes: u32,
+        bytes: usize,
         read: impl Future<Output = Result<T, TierError>>,
-    ) -> Result<(T, SemaphorePermit<'_>), TierError> {
+    ) -> Result<(T, Lease), TierError> {
         let memory = tokio::select! {
             biased;
             () = self.store_hangs.notified() => return Err(TierError::TimedOut),
-            memory = self.memory.acquire_many(bytes) => memory.expect("the semaphore is never closed"),
+            memory = self.memory.lease(bytes) => memory,
         };
         let successes = self.outcomes.lock().successes;
         let result = tokio::time::timeout(self.timeout, read).await.unwrap_or(Err(TierError::TimedOut));
@@ -95,11 +98,11 @@ mod tests {
     }
 
     /// Runs a read that succeeds, and gives its memory back.
-    async fn succeeds(queue: &ReadQueue, bytes: u32) -> bool {
+    async fn succeeds(queue: &ReadQueue, bytes: usize) -> bool {
         queue.run(bytes, soon(Ok(()))).await.is_ok()
     }
 
-    async fn hangs(queue: &ReadQueue, bytes: u32) {
+    async fn hangs(queue: &ReadQueue, bytes: usize) {
         assert!(matches!(queue.run::<()>(bytes, pending()).await, Err(TierError::TimedOut)));
     }
 

@@ -9,6 +9,7 @@ use super::manifest::SegmentRef;
 use super::name::{self, ObjectKind};
 use super::objects::Objects;
 use super::revision::NextRevision;
+use super::scan::transfer_memory;
 use super::segment::{NewSegment, Trailer};
 use super::verify::{self, CHECKS_AT_ONCE};
 use futures::stream::BoxStream;
@@ -110,6 +111,7 @@ async fn left_out_by(
 }
 
 async fn copy(next: &NextRevision, segment: &SegmentRef) -> Result<SegmentRef, TierError> {
+    let _memory = transfer_memory(segment.object_bytes()).await;
     let (trailer, batches) = match next.objects.uncached().whole_segment(segment).await {
         Err(error) if error.damaged_object().is_some() => {
             return Ok(SegmentRef::absent(next.new_id(), segment.base..segment.end, segment.newest_ms));
@@ -135,6 +137,7 @@ async fn describe(store: Store, id: ObjectId, object: ObjectInfo) -> Result<Opti
     let mut tail_bytes = TAIL_BYTES_FIRST;
     loop {
         let from = object.bytes.saturating_sub(tail_bytes);
+        let _memory = transfer_memory(object.bytes - from).await;
         let read = store.get_range(&object.name, from..object.bytes).await;
         let tail = match read.map_err(|error| TierError::of_object(&object.name, error)) {
             Err(error) if error.damaged_object().is_some() => return Ok(None),

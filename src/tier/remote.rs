@@ -3,22 +3,25 @@
 
 use super::attempt::Attempt;
 use super::bucket::Bucket;
-use super::cache::{Cache, Claim, Download, Key, LIST_BYTES_MAX, Lookup, Value};
+use super::cache::{Cache, Claim, Download, Key, LIST_BYTES_MAX, Lookup, ObjectPart, Value};
 use super::counts::TierCounts;
 use super::error::TierError;
 use super::manifest::{Manifest, Page, PageRef, SegmentRef};
 use super::name::{ObjectKind, object_name};
-use super::objects::Objects;
+use super::objects::{Objects, WINDOW_BYTES};
 use super::rate_limit::RateLimit;
 use super::segment::{CHUNK_BYTES, NewSegment, Trailer, chunk_range};
 use super::state::EndState;
 use bytes::Bytes;
 use futures::FutureExt;
+use highwater_budget::{Pool, Share, pool};
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::tiers::{ObjectId, TierSummary};
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
 /// The memory that a manifest or a state takes during its download. Its size is known only afterwards.
 const UNKNOWN_BYTES: u64 = 128 << 10;
@@ -26,12 +29,20 @@ const UNKNOWN_BYTES: u64 = 128 << 10;
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
 /// After this many pauses a reader no longer waits for its turn, so that others cannot keep it out.
 const ROOM_PAUSES_MAX: u32 = 400;
+/// A smaller pool caches pieces of chunks. It downloads each chunk twice, because it must first check the whole.
+const WHOLE_CHUNKS_POOL_BYTES: u64 = 16 * CHUNK_BYTES;
+const PIECE_BYTES_MIN: u64 = 256 << 10;
 
 pub struct Remote {
     pub bucket: Bucket,
     pub counts: TierCounts,
     pub upload_limit: RateLimit,
     pub download_limit: RateLimit,
+    pub(crate) pool: Arc<Pool>,
+    /// Segments are downloaded and cached in pieces of this size: a chunk, or an even part of one.
+    pub(crate) piece_bytes: u64,
+    /// The turns of searches by time. Each holds an index and a copy of one block.
+    pub(crate) searches: Semaphore,
     cache: Arc<Cache>,
 }
 
@@ -61,17 +72,31 @@ pub struct CachedObjects {
 /// A segment whose trailer is in memory.
 pub(crate) struct OpenSegment {
     pub trailer: Trailer,
-    /// The batches, if they fit into one chunk. They came with the trailer, which saves a request.
+    /// The batches, if they fit into one piece. They came with the trailer, which saves a request.
     batches: Option<Bytes>,
 }
 
 impl Remote {
     pub fn new(bucket: Bucket) -> Arc<Remote> {
-        // The other half is for results, responses on their way, the buffers of downloads, and freed memory that the
-        // allocator still holds. One reader needs its lists, and two chunks where it goes from one to the next.
-        let bytes_max = (bucket.config().cache_bytes / 2).max(2 * CHUNK_BYTES + 4 * LIST_BYTES_MAX);
+        let pool = pool(Share::TierCache);
+        if let Some(bytes) = bucket.config().cache_bytes {
+            pool.fix_limit(bytes as usize);
+        }
+        Remote::with_pool(bucket, pool.clone())
+    }
+
+    pub(crate) fn with_pool(bucket: Bucket, pool: Arc<Pool>) -> Arc<Remote> {
+        let (piece_bytes, searches) = match pool.capacity() as u64 {
+            WHOLE_CHUNKS_POOL_BYTES.. => (CHUNK_BYTES, pool.capacity() >> 20),
+            bytes => (1 << (bytes / 32).clamp(PIECE_BYTES_MIN, WINDOW_BYTES).ilog2(), pool.capacity() >> 22),
+        };
+        // One reader needs its lists, and two pieces where it goes from one to the next.
+        let bytes_min = (2 * piece_bytes).max(WINDOW_BYTES) + 4 * LIST_BYTES_MAX;
         Arc::new(Remote {
-            cache: Cache::new(bucket.store().clone(), bytes_max),
+            cache: Cache::new(bucket.store().clone(), &pool, bytes_min),
+            pool,
+            piece_bytes,
+            searches: Semaphore::new(searches.max(2)),
             bucket,
             counts: TierCounts::default(),
             upload_limit: RateLimit::unlimited(),
@@ -81,6 +106,15 @@ impl Remote {
 
     pub fn of(self: &Arc<Self>, partition: TopicPartition) -> CachedObjects {
         CachedObjects { remote: self.clone(), partition, urgency: Urgency::Needed, attempt: None }
+    }
+
+    pub(crate) fn has_whole_chunks(&self) -> bool {
+        self.piece_bytes == CHUNK_BYTES
+    }
+
+    /// Returns the positions of a piece within a segment.
+    pub(crate) fn piece_range(&self, segment: &SegmentRef, number: u64) -> Range<u64> {
+        number * self.piece_bytes..((number + 1) * self.piece_bytes).min(segment.bytes)
     }
 
     pub fn cache_bytes(&self) -> u64 {
@@ -105,7 +139,7 @@ impl CachedObjects {
     }
 
     pub(crate) async fn manifest(&self, id: ObjectId) -> Result<Arc<Manifest>, TierError> {
-        self.get(self.key(id, None), UNKNOWN_BYTES, |objects| async move {
+        self.get(self.key(id, ObjectPart::List), UNKNOWN_BYTES, |objects| async move {
             objects.manifest(id).await.map(|manifest| (manifest_bytes(&manifest), manifest))
         })
         .await
@@ -115,7 +149,7 @@ impl CachedObjects {
     /// owner deletes a manifest soon after it has replaced it.
     pub(crate) async fn manifest_for_reads(&self, stored: TierSummary) -> Result<Arc<Manifest>, TierError> {
         let is_read_only = self.remote.bucket.is_read_only();
-        self.get(self.key(stored.manifest, None), UNKNOWN_BYTES, |objects| async move {
+        self.get(self.key(stored.manifest, ObjectPart::List), UNKNOWN_BYTES, |objects| async move {
             let manifest = match objects.manifest(stored.manifest).await {
                 Err(error) if is_read_only && error.is_missing() => objects.later_manifest(stored).await?.ok_or(error),
                 read => read,
@@ -127,21 +161,23 @@ impl CachedObjects {
 
     pub(crate) async fn page(&self, listed: PageRef) -> Result<Arc<Page>, TierError> {
         let bytes = listed.segments.saturating_mul(size_of::<SegmentRef>() as u64);
-        self.get(self.key(listed.id, None), bytes, |objects| async move { Ok((bytes, objects.page(&listed).await?)) })
-            .await
+        self.get(self.key(listed.id, ObjectPart::List), bytes, |objects| async move {
+            Ok((bytes, objects.page(&listed).await?))
+        })
+        .await
     }
 
     pub async fn state(&self, id: ObjectId) -> Result<Arc<EndState>, TierError> {
-        self.get(self.key(id, None), UNKNOWN_BYTES, |objects| async move {
+        self.get(self.key(id, ObjectPart::List), UNKNOWN_BYTES, |objects| async move {
             objects.state(id).await.map(|state| (state.producers.len() as u64, state))
         })
         .await
     }
 
     pub(crate) async fn open(&self, segment: SegmentRef) -> Result<Arc<OpenSegment>, TierError> {
-        let is_small = segment.bytes <= CHUNK_BYTES;
+        let is_small = segment.bytes <= self.remote.piece_bytes;
         let bytes = if is_small { segment.object_bytes() + segment.trailer_bytes } else { segment.trailer_bytes };
-        self.get(self.key(segment.id, None), bytes, |objects| {
+        self.get(self.key(segment.id, ObjectPart::List), bytes, |objects| {
             let remote = self.remote.clone();
             async move {
                 if !is_small {
@@ -155,7 +191,7 @@ impl CachedObjects {
         .await
     }
 
-    pub(crate) async fn chunk(
+    pub(crate) async fn piece(
         &self,
         segment: SegmentRef,
         open: &Arc<OpenSegment>,
@@ -164,26 +200,50 @@ impl CachedObjects {
         if let Some(batches) = &open.batches {
             return Ok(Arc::new(batches.clone()));
         }
-        let range = chunk_range(&segment, number);
-        let bytes = range.end - range.start;
-        self.get(self.key(segment.id, Some(number)), bytes, |objects| {
-            let (remote, open) = (self.remote.clone(), open.clone());
+        let range = self.remote.piece_range(&segment, number);
+        let (bytes, checksum) = (range.end - range.start, self.checksum_at(segment, open, range.start).await?);
+        self.get(self.key(segment.id, ObjectPart::Piece(number)), bytes, |objects| {
+            let (remote, range) = (self.remote.clone(), range.clone());
             async move {
                 remote.download_limit.take(bytes).await;
-                Ok((bytes, objects.chunk(&segment, &open.trailer, number).await?))
+                Ok((bytes, objects.piece(&segment, range, checksum).await?))
             }
         })
         .await
     }
 
-    /// Notes that a reader has passed the end of a chunk.
+    /// Returns the checksum of the piece that begins at `position`.
+    async fn checksum_at(
+        &self,
+        segment: SegmentRef,
+        open: &Arc<OpenSegment>,
+        position: u64,
+    ) -> Result<Option<u32>, TierError> {
+        let (number, piece_bytes) = (position / CHUNK_BYTES, self.remote.piece_bytes);
+        let Range { start, end } = chunk_range(&segment, number);
+        if end - start <= piece_bytes {
+            return Ok(open.trailer.checksums.get(number as usize).copied());
+        }
+        let checksums = self.get(self.key(segment.id, ObjectPart::Checksums(number)), WINDOW_BYTES, |objects| {
+            let (remote, open) = (self.remote.clone(), open.clone());
+            async move {
+                remote.download_limit.take(end - start).await;
+                let checksums = objects.piece_checksums(&segment, &open.trailer, number, piece_bytes).await?;
+                Ok((size_of_val(&checksums[..]) as u64, checksums))
+            }
+        });
+        Ok(checksums.await?.get(((position - start) / piece_bytes) as usize).copied())
+    }
+
+    /// Notes that a reader has passed the end of a piece.
     pub(crate) fn release(&self, segment: &SegmentRef, number: u64) {
-        self.remote.cache.release(self.key(segment.id, (segment.bytes > CHUNK_BYTES).then_some(number)));
+        let part = if segment.bytes > self.remote.piece_bytes { ObjectPart::Piece(number) } else { ObjectPart::List };
+        self.remote.cache.release(self.key(segment.id, part));
     }
 
     /// Frees the memory of a manifest or a state that a newer one has replaced.
     pub fn forget(&self, id: ObjectId) {
-        self.remote.cache.forget(self.key(id, None));
+        self.remote.cache.forget(self.key(id, ObjectPart::List));
     }
 
     pub async fn put_segment(&self, segment: NewSegment) -> Result<(), TierError> {
@@ -198,21 +258,21 @@ impl CachedObjects {
     pub(crate) async fn put_manifest(&self, id: ObjectId, manifest: Manifest) -> Result<(), TierError> {
         self.put(id, ObjectKind::Manifest, vec![manifest.encode()]).await?;
         let bytes = manifest_bytes(&manifest);
-        self.remote.cache.insert(self.key(id, None), Arc::new(manifest), bytes);
+        self.remote.cache.insert(self.key(id, ObjectPart::List), Arc::new(manifest), bytes);
         Ok(())
     }
 
     pub(crate) async fn put_page(&self, id: ObjectId, page: Page) -> Result<(), TierError> {
         self.put(id, ObjectKind::Page, vec![page.encode()]).await?;
         let bytes = size_of_val(&page.segments[..]) as u64;
-        self.remote.cache.insert(self.key(id, None), Arc::new(page), bytes);
+        self.remote.cache.insert(self.key(id, ObjectPart::List), Arc::new(page), bytes);
         Ok(())
     }
 
     pub async fn put_state(&self, id: ObjectId, state: EndState) -> Result<(), TierError> {
         self.put(id, ObjectKind::State, vec![state.encode()]).await?;
         let bytes = state.producers.len() as u64;
-        self.remote.cache.insert(self.key(id, None), Arc::new(state), bytes);
+        self.remote.cache.insert(self.key(id, ObjectPart::List), Arc::new(state), bytes);
         Ok(())
     }
 
@@ -223,8 +283,8 @@ impl CachedObjects {
         self.uncached().put(id, kind, parts).await
     }
 
-    fn key(&self, object: ObjectId, chunk: Option<u64>) -> Key {
-        Key { partition: self.partition, object, chunk }
+    fn key(&self, object: ObjectId, part: ObjectPart) -> Key {
+        Key { partition: self.partition, object, part }
     }
 
     /// Returns a value of about `bytes`. `download` yields its exact bytes and the value.
@@ -245,7 +305,10 @@ impl CachedObjects {
             let lookup = match self.urgency {
                 Urgency::CachedOnly => cache.find(key).map_or(Lookup::NoRoom, Lookup::Found),
                 Urgency::ReadAhead => cache.find_or_load(key, bytes, Claim::ReadAhead, begin),
-                Urgency::Needed if bytes > LIST_BYTES_MAX && pauses < ROOM_PAUSES_MAX => {
+                // One read takes all of a small piece, so its reader needs no turn.
+                Urgency::Needed
+                    if self.remote.has_whole_chunks() && bytes > LIST_BYTES_MAX && pauses < ROOM_PAUSES_MAX =>
+                {
                     cache.find_or_load(key, bytes, Claim::Needed, begin)
                 }
                 Urgency::Needed | Urgency::Search => cache.find_or_load(key, bytes, Claim::Overdue, begin),

@@ -22,9 +22,12 @@ pub struct FoundRecord {
 impl RemoteLog {
     /// Returns the first record at or after `timestamp_ms`. Records from the local start on need not be searched.
     pub async fn first_at_or_after(&self, timestamp_ms: i64) -> Result<Option<FoundRecord>, TierError> {
+        if self.stored.newest_ms < timestamp_ms {
+            return Ok(None);
+        }
+        let _turn = self.objects.remote.searches.acquire().await;
         let mut from = self.offsets.start;
-        while self.stored.newest_ms >= timestamp_ms
-            && let Some(segment) = self.segment_from(from, timestamp_ms).await?
+        while let Some(segment) = self.segment_from(from, timestamp_ms).await?
             && segment.base < self.offsets.end
         {
             let open = self.objects.open(segment).await?;
@@ -50,6 +53,7 @@ impl RemoteLog {
         let mut newest_ms = self.newest_behind(first.end).await?;
         // The first segment may hold deleted records, whose timestamps do not count.
         if first.newest_ms > newest_ms && first.newest_ms >= at_least_ms {
+            let _turn = self.objects.remote.searches.acquire().await;
             let open = self.objects.open(first).await?;
             let block = open.trailer.block_of(start);
             let (_, batches) = self.block(first, &open, block).await?;

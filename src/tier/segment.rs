@@ -16,7 +16,7 @@ use highwater_records::batch::{self, BatchHeader};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Batches are downloaded, checked and cached in chunks of this size. A batch may lie in several chunks.
+/// A segment has a checksum for each chunk of this size. A batch may lie in several chunks.
 pub(crate) const CHUNK_BYTES: u64 = 4 << 20;
 
 /// The index has a row for each block of whole batches. A block has at least this size, unless it is the last.
@@ -90,10 +90,7 @@ impl Trailer {
     }
 
     pub(crate) fn check_chunk(&self, number: u64, bytes: &[u8]) -> Result<(), FormatError> {
-        if self.checksums.get(number as usize) == Some(&frame::checksum(bytes)) {
-            return Ok(());
-        }
-        Err(FormatError(format!("the checksum of its bytes from {} on does not match", number * CHUNK_BYTES)))
+        compare_checksum(self.checksums.get(number as usize), frame::checksum(bytes), number * CHUNK_BYTES)
     }
 
     pub fn aborted(&self) -> impl Iterator<Item = AbortedTransaction> + '_ {
@@ -114,6 +111,13 @@ impl Trailer {
         (0..).zip(batches.chunks(CHUNK_BYTES as usize)).try_for_each(|(at, chunk)| trailer.check_chunk(at, chunk))?;
         Ok((trailer, batches))
     }
+}
+
+pub(crate) fn compare_checksum(expected: Option<&u32>, found: u32, position: u64) -> Result<(), FormatError> {
+    if expected == Some(&found) {
+        return Ok(());
+    }
+    Err(FormatError(format!("the checksum of its bytes from {position} on does not match")))
 }
 
 /// Returns the positions of a chunk within a segment.
@@ -164,6 +168,11 @@ impl SegmentBuilder {
 
     pub fn bytes(&self) -> u64 {
         self.batches.len() as u64
+    }
+
+    /// Returns the offsets from the segment's base to the end of its last batch.
+    pub(crate) fn offsets(&self) -> Range<Offset> {
+        self.base..self.blocks.last().map_or(self.base, |last| last.end)
     }
 
     pub fn add(&mut self, header: &BatchHeader, batch: &[u8]) {

@@ -6,6 +6,7 @@ mod memory;
 
 use super::bucket::Bucket;
 use super::remote::{CachedObjects, Remote};
+use highwater_budget::{Pool, Share};
 use highwater_ids::*;
 use highwater_platform::store::Store;
 use uuid::Uuid;
@@ -16,5 +17,6 @@ fn partition() -> TopicPartition {
 
 /// Returns the objects of a partition as a broker with an empty cache sees them.
 fn objects(store: &Store, cache_bytes: u64) -> CachedObjects {
-    Remote::new(Bucket::for_tests_with(store.clone(), |config| config.cache_bytes = cache_bytes)).of(partition())
+    let pool = Pool::new(Share::TierCache, cache_bytes as usize);
+    Remote::with_pool(Bucket::for_tests_with(store.clone(), |_| {}), pool).of(partition())
 }

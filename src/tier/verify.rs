@@ -5,6 +5,7 @@ use super::manifest::SegmentRef;
 use super::name::{self, ObjectKind};
 use super::objects::Objects;
 use super::remote::CachedObjects;
+use super::scan::{SegmentScan, transfer_memory};
 use super::segment::{CHUNK_BYTES, check_batches};
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
@@ -17,7 +18,6 @@ use std::ops::Range;
 
 /// Segments or partitions that are checked at a time.
 pub(crate) const CHECKS_AT_ONCE: usize = 16;
-/// A deep check holds each of its segments in memory.
 const DEEP_CHECKS_AT_ONCE: usize = 2;
 
 /// Offsets that cannot be read, and the reason.
@@ -83,7 +83,10 @@ pub fn check_segments(
     let objects = objects.clone();
     let check = move |segment: SegmentRef| {
         let objects = objects.clone();
-        async move { (segment, check_segment(&objects, &segment, deep).await) }
+        // A check has a task of its own. Otherwise it would keep its memory while nobody polls the stream.
+        let store = objects.store.clone();
+        let check = async move { check_segment(&objects, &segment, deep).await };
+        async move { (segment, store.run(check).await.unwrap_or(Err(TierError::TimedOut))) }
     };
     stream::iter(segments).map(check).buffered(if deep { DEEP_CHECKS_AT_ONCE } else { CHECKS_AT_ONCE }).boxed()
 }
@@ -94,14 +97,18 @@ pub async fn check_segment(objects: &Objects, segment: &SegmentRef, deep: bool) 
     if !deep {
         return objects.trailer(segment).await.map(drop);
     }
-    let (_, batches) = objects.whole_segment(segment).await?;
+    let _memory = transfer_memory(SegmentScan::memory_bytes(segment)).await;
+    let mut scan = SegmentScan::open(objects.clone(), *segment).await?;
+    let damaged = |reason| objects.damaged(segment.id, ObjectKind::Segment, reason);
     // The first batch of a partition may begin below its segment, because the log may have started inside that batch.
     let mut next = Offset::ZERO;
-    let checked = check_batches(&batches, &mut next, |_, _| {}).and_then(|()| match next <= segment.end {
+    while let Some(batches) = scan.next_batches().await? {
+        check_batches(&batches, &mut next, |_, _| {}).map_err(damaged)?;
+    }
+    match next <= segment.end {
         true => Ok(()),
-        false => Err(FormatError(format!("its batches end at offset {next}, not at {}", segment.end))),
-    });
-    checked.map_err(|reason| objects.damaged(segment.id, ObjectKind::Segment, reason))
+        false => Err(damaged(FormatError(format!("its batches end at offset {next}, not at {}", segment.end)))),
+    }
 }
 
 /// Returns the segments that hold `offsets`, the oldest first.
@@ -140,6 +147,7 @@ async fn check_part(cached: &CachedObjects, segment: &SegmentRef, offsets: Range
     let (objects, limit) = (cached.uncached(), &cached.remote.download_limit);
     if segment.bytes <= CHUNK_BYTES {
         limit.take(segment.bytes).await;
+        let _memory = transfer_memory(segment.object_bytes()).await;
         return objects.whole_segment(segment).await.map(drop);
     }
     let trailer = objects.trailer(segment).await?;
@@ -147,6 +155,7 @@ async fn check_part(cached: &CachedObjects, segment: &SegmentRef, offsets: Range
     let to = trailer.position_of(trailer.block_of(offsets.end + -1) + 1);
     for number in from / CHUNK_BYTES..to.div_ceil(CHUNK_BYTES) {
         limit.take(CHUNK_BYTES).await;
+        let _memory = transfer_memory(CHUNK_BYTES).await;
         objects.chunk(segment, &trailer, number).await?;
     }
     Ok(())

@@ -14,6 +14,7 @@ use highwater_tier::error::TierError;
 use highwater_tier::manifest::{Manifest, SegmentRef};
 use highwater_tier::name::{self, ObjectKind};
 use highwater_tier::objects::{Objects, STATE_BYTES_MAX};
+use highwater_tier::scan::transfer_memory;
 use highwater_tier::segment::Trailer;
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -107,7 +108,15 @@ impl PartitionCopy {
     /// Returns false for a segment that is in the bucket but fails its checksums.
     async fn transfer(self, (id, kind, segment): Object) -> Result<bool, TierError> {
         let name = name::object_name(self.from, id, kind);
-        let read = self.store.get(&name, segment.map_or(STATE_BYTES_MAX, |segment| segment.object_bytes())).await;
+        let size = match segment {
+            Some(segment) => Ok(segment.object_bytes()),
+            None => self.store.size(&name).await.map(|bytes| bytes.min(STATE_BYTES_MAX)),
+        };
+        let Some(size) = self.tolerate(size.map_err(|error| TierError::of_object(&name, error)))? else {
+            return Ok(true);
+        };
+        let _memory = transfer_memory(size).await;
+        let read = self.store.get(&name, size).await;
         let Some(bytes) = self.tolerate(read.map_err(|error| TierError::of_object(&name, error)))? else {
             return Ok(true);
         };

@@ -57,7 +57,7 @@ impl BucketPart {
         &self,
         request: &ReadRequest,
         upper: Offset,
-        wake: Option<impl FnOnce() + Send + 'static>,
+        wake: Option<impl Fn() + Send + Sync + 'static>,
     ) -> Result<Chunk, PartitionError> {
         let &ReadRequest { offset, max_bytes, at_least_one, read_committed, .. } = request;
         let limits = ReadLimits { max_bytes, at_least_one, upper, read_committed };

@@ -7,6 +7,7 @@ use highwater_metadata::image::tiers::TieredPartition;
 use highwater_platform::{clock, threads};
 use highwater_tier::error::TierError;
 use highwater_tier::remote::CachedObjects;
+use highwater_tier::scan::{SegmentScan, transfer_memory};
 use highwater_tier::verify::{self, Unreadable};
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,9 +86,12 @@ async fn download(
     let mut writer = writer.ok_or(StepError::Outdated)?;
     while let Some(segment) = segments.pop() {
         objects.remote.download_limit.take(segment.bytes).await;
-        let (trailer, batches) = objects.uncached().whole_segment(&segment).await?;
-        let add = move || writer.add(&batches, &Vec::from_iter(trailer.aborted())).map(|()| writer);
-        writer = threads::spawn_blocking(add).await??;
+        let _memory = transfer_memory(SegmentScan::memory_bytes(&segment)).await;
+        let mut scan = SegmentScan::open(objects.uncached(), segment).await?;
+        while let Some(batches) = scan.next_batches().await? {
+            let aborted = Vec::from_iter(scan.trailer.aborted());
+            writer = threads::spawn_blocking(move || writer.add(&batches, &aborted).map(|()| writer)).await??;
+        }
     }
     let clean_end = entry.stored.map_or(Offset::ZERO, |stored| stored.compaction.clean_end);
     threads::spawn_blocking(move || {

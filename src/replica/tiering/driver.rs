@@ -31,7 +31,7 @@ const INTERVAL_WITHOUT_BUCKET: Duration = Duration::from_secs(1);
 const DISK_STEPS_MAX: usize = 4;
 /// The looks at the bucket that run at a time. Each holds one chunk in memory.
 const RELEASES_MAX: usize = 8;
-/// The downloads that run at a time. Each holds one segment of the bucket in memory.
+/// The downloads that run at a time.
 const DOWNLOADS_MAX: usize = 2;
 const DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(30);
 

@@ -13,6 +13,7 @@ use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
 use highwater_platform::{clock, threads};
 use highwater_tier::remote::CachedObjects;
 use highwater_tier::revision::NextRevision;
+use highwater_tier::scan::transfer_memory;
 use highwater_tier::segment::{NewSegment, SegmentBuilder};
 use highwater_tier::state::{EndState, OpenTransaction};
 use std::ops::Range;
@@ -20,6 +21,8 @@ use std::sync::Arc;
 
 /// The bytes of one read from the log.
 const READ_BYTES: u64 = 1 << 20;
+/// The memory for the producers of an upload, as a multiple of their snapshot: decoded, encoded and framed.
+const STATE_COPIES: u64 = 6;
 
 /// The objects of an upload.
 struct Built {
@@ -37,7 +40,9 @@ pub(crate) async fn write(
 ) -> Result<TierSummary, StepError> {
     let mut next = NextRevision::after(objects.clone(), entry).await?;
     let before = state_before(&next, entry).await?;
-    let (id, bytes_max) = (next.new_id(), objects.remote.bucket.config().segment_bytes);
+    let (id, bytes_max) = (next.new_id(), objects.remote.bucket.segment_bytes());
+    let (bytes, state_bytes) = (upload.bytes.min(bytes_max), before.as_ref().map_or(0, |state| state.producers.len()));
+    let _memory = transfer_memory(bytes + 2 * READ_BYTES.min(bytes) + STATE_COPIES * state_bytes as u64).await;
     let building = threads::spawn_blocking(move || build(&upload, before.as_deref(), id, bytes_max, &config));
     let Built { segment, last_epoch, state } = building.await??;
 
@@ -78,7 +83,7 @@ fn build(
         [] => Some(DetachedProducers::default()),
         snapshot => DetachedProducers::decode(snapshot).ok(),
     });
-    let mut builder = SegmentBuilder::new(from, (upload.bytes + READ_BYTES.min(upload.bytes)) as usize);
+    let mut builder = SegmentBuilder::new(from, (upload.bytes.min(bytes_max) + READ_BYTES.min(upload.bytes)) as usize);
     let (mut end, mut last_epoch) = (from, LeaderEpoch::NONE);
     while end < upload.offsets.end && builder.bytes() < bytes_max {
         let bytes = (bytes_max - builder.bytes()).min(READ_BYTES) as usize;

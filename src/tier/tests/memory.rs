@@ -1,12 +1,15 @@
 //! Segments of several chunks, and more readers than the cache has room for.
 
 use super::objects;
-use crate::cache::{Cache, Claim, Key, Lookup, TURN};
+use crate::cache::{Cache, Claim, Key, Lookup, ObjectPart, TURN};
+use crate::fetches::RemoteFetches;
 use crate::name::{ObjectKind, object_name};
-use crate::read::RemoteLog;
+use crate::read::{ReadLimits, RemoteLog};
 use crate::revision::NextRevision;
+use crate::scan::SegmentScan;
 use crate::segment::{CHUNK_BYTES, SegmentBuilder, check_batches};
 use futures::future::join_all;
+use highwater_budget::{Pool, Share};
 use highwater_ids::*;
 use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
 use highwater_platform::clock;
@@ -15,6 +18,7 @@ use highwater_records::batch::{BatchHeader, batches};
 use highwater_records::builder::BatchBuilder;
 use std::future::pending;
 use std::sync::Arc;
+use tokio::sync::Notify;
 
 /// Uploads two segments of three chunks. Each has 30 batches of one record.
 async fn upload(store: &Store) -> TierSummary {
@@ -55,7 +59,7 @@ async fn many_readers_get_every_batch_within_the_bound() {
 async fn only_the_first_batch_of_a_read_crosses_into_another_chunk() {
     let store = Store::in_memory();
     let stored = upload(&store).await;
-    let log = RemoteLog { objects: objects(&store, 0), stored, offsets: Offset(0)..stored.end };
+    let log = RemoteLog { objects: objects(&store, 128 << 20), stored, offsets: Offset(0)..stored.end };
     // Batch 13 begins in the first chunk and ends in the second.
     for (from, count) in [(8, 3), (11, 2), (12, 1), (13, 3)] {
         assert_eq!(batches(&log.read(Offset(from), 1 << 20).await.unwrap().bytes).count(), count, "from {from}");
@@ -64,9 +68,9 @@ async fn only_the_first_batch_of_a_read_crosses_into_another_chunk() {
 
 #[tokio::test]
 async fn readers_take_turns_instead_of_evicting_each_others_chunks() {
-    let cache = Cache::new(Store::in_memory(), 2 * CHUNK_BYTES);
+    let cache = Cache::new(Store::in_memory(), &Pool::new(Share::TierCache, 0), 2 * CHUNK_BYTES);
     let partition = TopicPartition::new(TopicId::default(), 0);
-    let key = |chunk| Key { partition, object: ObjectId::default(), chunk: Some(chunk) };
+    let key = |chunk| Key { partition, object: ObjectId::default(), part: ObjectPart::Piece(chunk) };
     let has_room = |chunk, claim| {
         let lookup = cache.find_or_load(key(chunk), CHUNK_BYTES, claim, || Box::pin(pending()));
         matches!(lookup, Lookup::Loading(_))
@@ -84,9 +88,9 @@ async fn readers_take_turns_instead_of_evicting_each_others_chunks() {
 
 #[tokio::test]
 async fn the_turn_of_a_slow_reader_ends_although_it_goes_on_reading() {
-    let cache = Cache::new(Store::in_memory(), 2 * CHUNK_BYTES);
+    let cache = Cache::new(Store::in_memory(), &Pool::new(Share::TierCache, 0), 2 * CHUNK_BYTES);
     let partition = TopicPartition::new(TopicId::default(), 0);
-    let key = |chunk| Key { partition, object: ObjectId::default(), chunk: Some(chunk) };
+    let key = |chunk| Key { partition, object: ObjectId::default(), part: ObjectPart::Piece(chunk) };
     (0..2).for_each(|chunk| cache.insert(key(chunk), Arc::new(()), CHUNK_BYTES));
     let deadline = clock::now() + 40 * TURN;
     loop {
@@ -110,6 +114,58 @@ async fn a_flipped_bit_spoils_only_its_chunk() {
     // The base offset of the first batch, which the batch's own CRC does not cover.
     bytes[7] ^= 1;
     store.put(&name, vec![bytes.into()]).await.unwrap();
-    assert_eq!(log.read(Offset(0), 1).await.unwrap_err().damaged_object(), Some(name.as_str()));
-    assert!(log.read(Offset(20), 1).await.is_ok());
+    for cache_bytes in [0, 128 << 20] {
+        let log = RemoteLog { objects: objects(&store, cache_bytes), ..log.clone() };
+        assert_eq!(log.read(Offset(0), 1).await.unwrap_err().damaged_object(), Some(name.as_str()));
+        assert!(log.read(Offset(20), 1).await.is_ok());
+    }
+}
+
+const ONE_BATCH: ReadLimits = ReadLimits { max_bytes: 1, at_least_one: true, upper: Offset(60), read_committed: false };
+
+#[tokio::test]
+async fn a_crowd_advances_in_a_pool_of_one_chunk_and_checks_each_chunk_once() {
+    let store = Store::in_memory();
+    let stored = upload(&store).await;
+    let log = &RemoteLog { objects: objects(&store, CHUNK_BYTES), stored, offsets: Offset(0)..stored.end };
+    let (remote, fetches) = (&log.objects.remote, &RemoteFetches::new(&log.objects.remote));
+    let read = |offset: Offset| async move {
+        loop {
+            let woken = Arc::new(Notify::new());
+            let waker = woken.clone();
+            let chunk = fetches.read(log, offset, ONE_BATCH, move || waker.notify_one()).unwrap();
+            assert!(remote.pool.used() <= remote.pool.limit(), "{:?}", remote.pool);
+            if let Some(batch) = batches(&chunk.bytes).next() {
+                return assert_eq!(batch.unwrap().header.base_offset, offset);
+            }
+            let _ = tokio::time::timeout(TURN, woken.notified()).await;
+        }
+    };
+    join_all((0..60).map(|reader| read(Offset(reader * 13 % 60)))).await;
+    // A batch lies in up to three pieces.
+    assert!(remote.counts.cache_misses.get() <= 60 * 3 + 20, "{}", remote.counts.cache_misses.get());
+}
+
+#[tokio::test]
+async fn a_small_part_of_a_result_does_not_keep_the_rest_alive() {
+    let store = Store::in_memory();
+    let stored = upload(&store).await;
+    let log = RemoteLog { objects: objects(&store, 128 << 20), stored, offsets: Offset(0)..stored.end };
+    let read = log.read(Offset(0), 2 << 20).await.unwrap();
+    let chunk = read.fit(ONE_BATCH);
+    assert!(!chunk.bytes.is_empty() && read.bytes.is_unique());
+}
+
+#[tokio::test]
+async fn a_scan_in_chunks_yields_every_batch_whole() {
+    let store = Store::in_memory();
+    let (stored, objects) = (upload(&store).await, objects(&store, 0));
+    let first = objects.manifest(stored.manifest).await.unwrap().segments[0];
+    let mut scan = SegmentScan::in_chunks(objects.uncached(), first).await.unwrap();
+    let (mut next, mut count) = (Offset(0), 0);
+    while let Some(batches) = scan.next_batches().await.unwrap() {
+        assert!(batches.len() as u64 <= CHUNK_BYTES);
+        check_batches(&batches, &mut next, |_, _| count += 1).unwrap();
+    }
+    assert_eq!((next, count), (Offset(30), 30));
 }

@@ -119,7 +119,7 @@ impl PartitionReader {
 }
 
 /// Returns a function that wakes the fetches which wait for the bucket.
-fn waker(partition: &Partition) -> impl FnOnce() + Send + 'static {
+fn waker(partition: &Partition) -> impl Fn() + Send + Sync + 'static {
     let partition = partition.me.clone();
     move || {
         if let Some(partition) = partition.upgrade() {
