@@ -17,8 +17,10 @@ pub mod descriptors;
 pub mod node;
 mod plan;
 mod pool;
+mod portion;
 mod share;
 
 pub use node::pool;
 pub use pool::{Lease, Pool, Shortage};
+pub use portion::{LeasedBytes, Portion, PortionLease};
 pub use share::{Share, ShareKind};

@@ -1,7 +1,7 @@
 //! Counts the bytes of one share, and decides who may take more.
 
 use super::share::Share;
-use highwater_platform::clock;
+use highwater_platform::{clock, threads};
 use highwater_text::amounts;
 use parking_lot::Mutex;
 use std::fmt;
@@ -13,6 +13,8 @@ use tokio::sync::Notify;
 
 /// The shortest time between two log lines about the refusals of one pool.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// A thread then goes on beyond the limit, because the holders of the memory may be waiting for a thread.
+const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The memory of one share. Its limit changes while the node runs.
 ///
@@ -111,6 +113,15 @@ impl Pool {
                 None => self.freed.notified().await,
             }
         }
+    }
+
+    /// Like [`Pool::lease`], on a thread that may block. The caller bounds the number of such threads.
+    pub fn lease_blocking(self: &Arc<Self>, bytes: usize) -> Lease {
+        let wait = || {
+            let (runtime, pool) = (tokio::runtime::Handle::try_current().ok()?, self.clone());
+            threads::wait_for(runtime.spawn(async move { pool.lease(bytes).await }), BLOCKING_WAIT_MAX)
+        };
+        self.try_lease(bytes).or_else(wait).unwrap_or_else(|| self.charge(bytes))
     }
 
     /// Counts and logs a refusal that the caller has decided on.

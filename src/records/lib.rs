@@ -19,6 +19,7 @@
 //! | `builder`, `control` | new batches; the markers that end transactions |
 //! | `compression`, `codec`, `encoder` | the codecs' names; compression of a whole batch, and piece by piece |
 //! | `source`, `decoder`, `window`, `lz4_frame` | decompression piece by piece, within a bound |
+//! | `leased` | decompression within the node's budget, for background jobs |
 //! | `due` | the headers that name the time of a record's delivery |
 //! | `partitioner` | the partition of a key, as Kafka's clients choose it |
 //! | `error`, `varint` | `RecordError`; the numbers inside records |
@@ -36,6 +37,7 @@ mod encoder;
 pub mod error;
 pub mod inspect;
 pub mod json;
+pub mod leased;
 mod lz4_frame;
 pub mod partitioner;
 mod recode;
