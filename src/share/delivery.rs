@@ -5,9 +5,11 @@ use super::partition::SharePartition;
 use super::types::Acquired;
 use super::window::{Stretch, Window};
 use bytes::Bytes;
+use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
 use highwater_platform::{clock, threads};
 use highwater_records::batch::{self, BatchAt};
+use highwater_records::leased;
 use highwater_records::retain::{Retained, retain};
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,13 +26,15 @@ pub struct Delivery {
     member: Arc<str>,
     /// Windows, and the bytes in each that are sent.
     pieces: Vec<(Bytes, Range<usize>)>,
+    /// So many of the first pieces are copies.
+    copied: usize,
     last_batch: Option<Offset>,
     acquired: Vec<Acquired>,
 }
 
 impl Delivery {
     pub(crate) fn new(share: Arc<SharePartition>, member: Arc<str>) -> Delivery {
-        Delivery { share, member, pieces: Vec::new(), last_batch: None, acquired: Vec::new() }
+        Delivery { share, member, pieces: Vec::new(), copied: 0, last_batch: None, acquired: Vec::new() }
     }
 
     /// Returns the offset after the last acquired record.
@@ -61,6 +65,14 @@ impl Delivery {
         }
     }
 
+    /// Copies the batches out of their windows, so that those can be freed.
+    pub(crate) fn release_windows(&mut self) {
+        for (window, sent) in &mut self.pieces[self.copied..] {
+            (*window, *sent) = (Bytes::copy_from_slice(&window[sent.clone()]), 0..sent.end - sent.start);
+        }
+        self.copied = self.pieces.len();
+    }
+
     /// Returns batches, and the records in them that the member has locked. An ordered group first stores the locks.
     /// If that fails, or takes until the deadline, the member gets nothing.
     pub async fn hand_over(mut self, deadline: Instant) -> Option<(Bytes, Vec<Acquired>)> {
@@ -71,7 +83,8 @@ impl Delivery {
         };
         if rules.defers() && batch::batches(&batches).flatten().any(|found| is_sparse(&found, &self.acquired)) {
             let acquired = self.acquired.clone();
-            batches = threads::spawn_blocking(move || cut(&batches, &acquired)).await.ok()?;
+            let memory = pool(Share::Decoding).lease(batches.len() + 2 * leased::scan_bytes(&batches)).await;
+            batches = threads::spawn_blocking(move || (cut(&batches, &acquired), memory)).await.ok()?.0;
         }
         if rules.is_ordered {
             timeout_at(deadline, confirmation.stored()).await.ok()?.ok()?;

@@ -4,12 +4,14 @@ mod jobs;
 
 use super::dead_letters::writer::DeadLetterWriter;
 use super::error::ShareError;
+use super::memory;
 use super::partition::{LEASE, Lease, PartitionState, Phase, SharePartition};
-use super::read_ahead::Found;
+use super::read_ahead::{Found, is_memory_short};
 use super::redrive::Redriver;
 use super::state_client::{StateClient, StateError, StateKey, StateRead, StateWrite};
 use super::stored::{Now, StoredState};
 use super::types::Rules;
+use highwater_budget::{Share, pool};
 use highwater_config::share::{OffsetReset, ShareDefaults};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
@@ -38,6 +40,10 @@ const TICK: Duration = Duration::from_secs(1);
 const READ_AHEAD_IDLE: Duration = Duration::from_secs(10);
 /// A share partition that nobody has used for this long is unloaded.
 const UNLOAD_IDLE: Duration = Duration::from_secs(300);
+/// The same while memory is short.
+const UNLOAD_IDLE_SHORT: Duration = Duration::from_secs(5);
+/// The longest wait of a read for memory. Transfers may hold it for long, and each tick frees unused windows.
+const MEMORY_WAIT: Duration = Duration::from_millis(500);
 /// A state with more runs is written in patches.
 const WHOLE_RUNS_MAX: u64 = 128;
 /// How often an ordered group stores the rest of its locks again. A new leader waits at most this much too long.
@@ -55,6 +61,8 @@ pub(crate) struct Driver {
     pub dead_letters: DeadLetterWriter,
     pub redriver: Redriver,
     pub disk_reads: Arc<Semaphore>,
+    /// The reads for windows that run or wait for memory. A batch may be larger than the read has leased.
+    pub window_reads: Semaphore,
     pub log_limit: LogLimit,
     /// Warnings of lost records have their own limit, so that those of retries cannot crowd them out.
     pub loss_log_limit: LogLimit,
@@ -217,6 +225,9 @@ impl Driver {
             share.wants_read[lane].notified().await;
             let Some(wanted) = share.update(|state| state.disk_reads[lane]) else { continue };
             let source = share.source.clone();
+            let _turn = self.window_reads.acquire().await;
+            let _memory =
+                tokio::time::timeout(MEMORY_WAIT, pool(Share::QueueCache).lease(wanted.request.max_bytes)).await;
             let found = self.blocking(move || wanted.run(&source, true)).await;
             share.update(|state| {
                 match found {
@@ -252,11 +263,15 @@ impl Driver {
                 share.follow_log(state)?;
                 state.wake_one();
                 let (idle, unfinished) = (now.saturating_duration_since(state.used_at), state.machine.unfinished());
-                if idle > READ_AHEAD_IDLE {
+                if idle > READ_AHEAD_IDLE || is_memory_short() {
                     state.read_ahead.clear();
                 }
-                let is_done = unfinished.held() + unfinished.deferred == 0 && is_stored(state.machine.version());
-                if idle > UNLOAD_IDLE && is_done { Err(ShareError::Unloaded) } else { Ok(state.machine.next_expiry()) }
+                let is_needed = match memory::spare_bytes(pool(Share::Queues)) {
+                    0 => idle <= UNLOAD_IDLE_SHORT || !state.waiters.is_empty(),
+                    _ => idle <= UNLOAD_IDLE || unfinished.deferred > 0,
+                };
+                let is_done = unfinished.held() == 0 && is_stored(state.machine.version());
+                if is_done && !is_needed { Err(ShareError::Unloaded) } else { Ok(state.machine.next_expiry()) }
             })?;
             let deleted = share.update(|state| std::mem::take(&mut state.deleted_unreported));
             if deleted > 0 {

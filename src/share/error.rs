@@ -1,5 +1,6 @@
 //! The errors of share partitions and share sessions.
 
+use highwater_budget::Shortage;
 use highwater_ids::Offset;
 
 /// Why a share partition refused a fetch or an acknowledgement.
@@ -25,6 +26,8 @@ pub enum ShareError {
     NotHeld(Offset),
     #[error("the group does not allow renewing locks (share.renew.acknowledge.enable)")]
     RenewDisabled,
+    #[error(transparent)]
+    NoMemory(#[from] Shortage),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +36,6 @@ pub enum SessionError {
     NotFound,
     #[error("the request does not have the share session's next epoch")]
     WrongEpoch,
-    #[error("this broker has no room for the share session; see group.share.max.share.sessions")]
+    #[error("this broker has no room for the share session; see group.share.max.share.sessions, and its memory")]
     LimitReached,
 }

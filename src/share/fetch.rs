@@ -4,7 +4,7 @@ use super::claim::Claim;
 use super::delivery::Delivery;
 use super::error::ShareError;
 use super::partition::{PartitionState, Phase, SharePartition};
-use super::read_ahead::{Found, SCATTERED_READ_BYTES};
+use super::read_ahead::{Found, SCATTERED_READ_BYTES, may_lend_windows};
 use super::types::Rules;
 use highwater_ids::Offset;
 use highwater_platform::bugs::{self, Bug};
@@ -200,6 +200,9 @@ fn acquire(
                 }
             }
         }
+    }
+    if !may_lend_windows() {
+        delivery.release_windows();
     }
     let first_available = state.machine.runs().available_from(Offset::ZERO).next().map(|run| run.offsets.start);
     state.read_ahead.trim(first_available.unwrap_or(state.machine.end()));

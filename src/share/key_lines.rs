@@ -69,6 +69,7 @@ impl KeyLines {
                 new_heads.push(next.1);
             }
         }
+        self.lines.shrink_to(4 * self.lines.len() + 64);
         new_heads
     }
 

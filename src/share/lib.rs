@@ -22,6 +22,7 @@
 //! | `redrive` | makes dead records available again |
 //! | `schedule/` | delivers the records of schedule topics when they are due |
 //! | `transfer` | appends records to another partition exactly once, for those three |
+//! | `memory` | the sizes of the state, and the limits that the node's budget affords |
 //! | `lookup` | reads single records of the log |
 //! | `state_client` | ReadShareGroupState and WriteShareGroupState |
 //! | `manager` | all share partitions and sessions of this broker |
@@ -41,6 +42,7 @@ mod key_lines;
 mod lookup;
 mod machine;
 pub mod manager;
+mod memory;
 #[cfg(test)]
 mod model;
 pub mod partition;

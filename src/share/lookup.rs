@@ -2,9 +2,11 @@
 //! decompresses, so it needs a thread that may block.
 
 use bytes::Bytes;
+use highwater_budget::Lease;
 use highwater_ids::{LeaderEpoch, Offset, ProducerId};
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_records::batch::{self, BatchAt, BatchHeader};
+use highwater_records::leased;
 use highwater_records::record::{Record, Records};
 use highwater_records::scan::{RecordHead, scan};
 use highwater_replica::error::PartitionError;
@@ -59,8 +61,8 @@ impl Piece {
     }
 
     /// Returns the records of a batch; `None` for markers, and for a batch that cannot be decompressed.
-    pub(crate) fn records(&self, found: &BatchAt) -> Option<Records<'_>> {
-        Records::open(found.of(&self.bytes), BATCH_BYTES_MAX).ok().filter(|_| !found.header.is_control())
+    pub(crate) fn records(&self, found: &BatchAt) -> Option<(Records<'_>, Lease)> {
+        leased::open(found.of(&self.bytes), BATCH_BYTES_MAX).ok().filter(|_| !found.header.is_control())
     }
 }
 
@@ -76,7 +78,7 @@ pub(crate) fn for_each_record(
         let piece = Piece::read(source, first, LOOKUP_BYTES, false)?;
         for found in &piece.batches {
             let is_wanted = offsets.peek().is_some_and(|wanted| *wanted < found.header.end_offset());
-            let Some(records) = is_wanted.then(|| piece.records(found)).flatten() else { continue };
+            let Some((records, _memory)) = is_wanted.then(|| piece.records(found)).flatten() else { continue };
             for record in records.iter().map_while(Result::ok) {
                 while let Some(wanted) = offsets.next_if(|wanted| *wanted <= record.offset) {
                     if !visit(wanted, Some(&record).filter(|record| record.offset == wanted)) {
@@ -106,6 +108,7 @@ pub(crate) fn for_each_head(
         let piece = Piece::read(source, first, LOOKUP_BYTES, false)?;
         for found in piece.batches.iter().filter(|found| !found.header.is_control()) {
             if offsets.peek().is_some_and(|wanted| *wanted < found.header.end_offset()) {
+                let _memory = leased::for_scan(found.of(&piece.bytes));
                 // No client can read the records behind a malformed one either, so they count as missing.
                 let _whole_or_not = scan(found.of(&piece.bytes), usize::MAX, |record| {
                     while let Some(wanted) = offsets.next_if(|wanted| *wanted <= record.offset) {

@@ -19,6 +19,7 @@ use super::acknowledgements::{Acknowledgement, Kind};
 use super::claim::Claim;
 use super::error::ShareError;
 use super::key_lines::Order;
+use super::memory::{KEY_BYTES, RUN_BYTES};
 use super::runs::{Run, Runs, State, Unfinished};
 use super::types::{Acquired, DeathCause, KeyHash, Rules, ShareTotals};
 use highwater_ids::Offset;
@@ -78,6 +79,13 @@ impl Machine {
         self.runs.counts()
     }
 
+    /// Estimates the memory of the unfinished records. With a back-off, each locked record may become a run at any time.
+    pub(crate) fn memory_bytes(&self, rules: &Rules) -> usize {
+        let splittable = if rules.backoff.is_zero() { 0 } else { self.unfinished().acquired as usize };
+        let keyed = if self.is_ordered() { self.unfinished().total() as usize } else { 0 };
+        (self.runs.len() + splittable) * RUN_BYTES + keyed * KEY_BYTES + size_of_val(&self.unstored[..])
+    }
+
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.next_expiry
     }
@@ -108,6 +116,7 @@ impl Machine {
     /// Notes that a write has stored the first `count` of [`Machine::unstored`].
     pub(crate) fn confirm_stored(&mut self, count: usize) {
         self.unstored.drain(..count);
+        self.unstored.shrink_to(2 * self.unstored.len() + 64);
     }
 
     /// Returns the counts since the last call.

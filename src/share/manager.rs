@@ -4,12 +4,14 @@
 use super::dead_letters::writer::DeadLetterWriter;
 use super::driver::{DISK_READS_MAX, Driver};
 use super::error::{SessionError, ShareError};
+use super::memory::{PARTITION_BYTES, admit_partition};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
 use super::redrive::Redriver;
 use super::schedule::schedules::Schedules;
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
 use super::types::{Rules, ShareStatistics, ShareTotals};
+use highwater_budget::{Share, pool};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::share::ShareDefaults;
@@ -59,10 +61,20 @@ impl Shares {
         let schedules = Schedules::new(config.clone(), quorum.clone(), local_partitions.clone(), peers.clone());
         let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
         let redriver = Redriver::new(config, peers);
-        let sessions = Mutex::new(Sessions::new(defaults.sessions_max));
+        let sessions = Mutex::new(Sessions::new(defaults.sessions_max, pool(Share::Queues)));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());
-        let driver = Driver { quorum, defaults, states, dead_letters, redriver, disk_reads, log_limit, loss_log_limit };
+        let driver = Driver {
+            quorum,
+            defaults,
+            states,
+            dead_letters,
+            redriver,
+            disk_reads,
+            window_reads: Semaphore::new(DISK_READS_MAX),
+            log_limit,
+            loss_log_limit,
+        };
         Shares(Arc::new(Manager {
             local_partitions,
             schedules,
@@ -92,7 +104,10 @@ impl Shares {
         if updated == Err(SessionError::LimitReached) {
             self.0.usage.totals.lock().refused_sessions += 1;
             if let Some(left_out) = self.0.driver.log_limit.admit() {
-                logging::warn!(left_out, "refused a share session; raise group.share.max.share.sessions");
+                logging::warn!(
+                    left_out,
+                    "refused a share session; raise group.share.max.share.sessions, or the memory"
+                );
             }
         }
         updated
@@ -153,7 +168,12 @@ impl Shares {
             return Ok(former.clone());
         }
         let (rules, usage) = (self.rules(&image, group), self.0.usage.clone());
-        let share = Arc::new(SharePartition::new(group.clone(), source, leader_epoch, tenure, rules, usage));
+        let memory = if former.is_some() {
+            pool(Share::Queues).charge(PARTITION_BYTES)
+        } else {
+            admit_partition(pool(Share::Queues))?
+        };
+        let share = Arc::new(SharePartition::new(group.clone(), source, leader_epoch, tenure, rules, usage, memory));
         loaded.entry(group.clone()).or_default().insert(id, share.clone());
         drop(loaded);
         let last_write = former.as_ref().and_then(|former| former.retire());

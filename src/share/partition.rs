@@ -6,6 +6,7 @@
 use super::acknowledgements::Acknowledgement;
 use super::error::ShareError;
 use super::machine::Machine;
+use super::memory::{self, PARTITION_BYTES};
 use super::read_ahead::{ReadAhead, WantedRead};
 use super::types::{Holdup, Rules, ShareStatistics, ShareTotals};
 use highwater_ids::*;
@@ -16,7 +17,6 @@ use highwater_replica::partition::Partition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
@@ -28,7 +28,6 @@ pub(super) const LEASE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct BrokerUsage {
     pub totals: Mutex<ShareTotals>,
-    pub kept_bytes: Arc<AtomicUsize>,
 }
 
 pub struct SharePartition {
@@ -74,6 +73,7 @@ pub(super) struct PartitionState {
     pub holdup: Holdup,
     /// The last redrive, as the coordinator has last told it.
     pub job: Option<RedriveJob>,
+    memory: highwater_budget::Lease,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -123,12 +123,13 @@ impl SharePartition {
         tenure: u64,
         rules: Rules,
         usage: Arc<BrokerUsage>,
+        memory: highwater_budget::Lease,
     ) -> SharePartition {
         let state = PartitionState {
             phase: Phase::Loading,
             machine: Machine::default(),
             rules,
-            read_ahead: ReadAhead::new(usage.kept_bytes.clone()),
+            read_ahead: ReadAhead::default(),
             disk_reads: [None; 2],
             read_error: None,
             readable_end: Offset::ZERO,
@@ -141,6 +142,7 @@ impl SharePartition {
             deleted_unreported: 0,
             holdup: Holdup::default(),
             job: None,
+            memory,
         };
         SharePartition {
             group,
@@ -298,6 +300,9 @@ impl SharePartition {
         let (is_changed, counts) = (state.machine.version() != before, state.machine.take_counts());
         let wants_keys = is_changed && state.machine.unread_keys().is_some();
         state.counts += counts;
+        // Whole KiB change seldom, which spares the counter that all cores share.
+        let bytes = PARTITION_BYTES + state.machine.memory_bytes(&state.rules) / 1_024 * 1_024;
+        state.memory.resize(bytes);
         drop(state);
         if is_changed {
             self.changed.notify_one();
@@ -323,7 +328,7 @@ impl PartitionState {
         if rules.read_committed != self.rules.read_committed {
             self.read_ahead.clear();
         }
-        self.rules = *rules;
+        self.rules = memory::affordable(rules, self.machine.unfinished().waiting(), self.memory.pool());
         self.machine.set_ordered(rules.is_ordered);
     }
 

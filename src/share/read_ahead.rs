@@ -4,13 +4,13 @@ use super::error::ShareError;
 use super::lookup::intact_batches;
 use super::types::Rules;
 use super::window::Window;
+use bytes::Bytes;
+use highwater_budget::{LeasedBytes, Share, pool};
 use highwater_ids::*;
 use highwater_log::partition::reader::Remaining;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::request::ReadRequest;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The bytes of a read of new records.
 const READ_BYTES: usize = 1 << 20;
@@ -18,8 +18,6 @@ const READ_BYTES: usize = 1 << 20;
 const SMALL_READ_BYTES: usize = 128 << 10;
 /// The bytes of a read for a record that has waited. Its neighbours are seldom due at the same time.
 pub(crate) const SCATTERED_READ_BYTES: usize = 32 << 10;
-/// The bytes in all windows of a broker above which a fetch leaves none behind.
-const KEPT_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedRead {
@@ -79,17 +77,12 @@ impl WantedRead {
 }
 
 /// One window for new records and one for redeliveries, so that a failing record does not push out the new ones.
+#[derive(Default)]
 pub(crate) struct ReadAhead {
     windows: [Option<Window>; 2],
-    /// The bytes in all windows of this broker.
-    kept_bytes: Arc<AtomicUsize>,
 }
 
 impl ReadAhead {
-    pub(crate) fn new(kept_bytes: Arc<AtomicUsize>) -> ReadAhead {
-        ReadAhead { windows: [None, None], kept_bytes }
-    }
-
     pub(crate) fn window_at(&self, offset: Offset, needs_keys: bool) -> Option<&Window> {
         self.windows
             .iter()
@@ -100,46 +93,38 @@ impl ReadAhead {
     pub(crate) fn plan(&self, offset: Offset, is_redelivery: bool, epoch: LeaderEpoch, rules: &Rules) -> WantedRead {
         let max_bytes = match is_redelivery {
             true if rules.defers() => SCATTERED_READ_BYTES,
-            false if !self.is_memory_short() => READ_BYTES,
+            false if pool(Share::QueueCache).available() > 8 * READ_BYTES => READ_BYTES,
             _ => SMALL_READ_BYTES,
         };
         let request = ReadRequest { read_committed: rules.read_committed, ..ReadRequest::at(offset, max_bytes, epoch) };
         WantedRead { request, is_redelivery, needs_keys: rules.is_ordered && !is_redelivery }
     }
 
-    pub(crate) fn keep(&mut self, read: &WantedRead, window: Window) {
-        self.replace(usize::from(read.is_redelivery), Some(window));
+    /// The window counts until the last response with a part of it is sent.
+    pub(crate) fn keep(&mut self, read: &WantedRead, mut window: Window) {
+        let memory = pool(Share::QueueCache).charge(window.size());
+        window.bytes = Bytes::from_owner(LeasedBytes(window.bytes, memory));
+        self.windows[usize::from(read.is_redelivery)] = Some(window);
     }
 
     /// Drops the windows that end at or below `next`, the first offset that a fetch may want (KAFKA-19389).
     pub(crate) fn trim(&mut self, next: Offset) {
-        for place in 0..self.windows.len() {
-            if self.windows[place].as_ref().is_some_and(|window| window.offsets.end <= next) || self.is_memory_short() {
-                self.replace(place, None);
-            }
+        for window in &mut self.windows {
+            window.take_if(|window| window.offsets.end <= next || is_memory_short());
         }
     }
 
     pub(crate) fn clear(&mut self) {
         self.trim(Offset(i64::MAX));
     }
-
-    fn is_memory_short(&self) -> bool {
-        self.kept_bytes.load(Relaxed) > KEPT_BYTES_MAX
-    }
-
-    fn replace(&mut self, place: usize, window: Option<Window>) {
-        if let Some(new) = &window {
-            self.kept_bytes.fetch_add(new.size(), Relaxed);
-        }
-        if let Some(old) = std::mem::replace(&mut self.windows[place], window) {
-            self.kept_bytes.fetch_sub(old.size(), Relaxed);
-        }
-    }
 }
 
-impl Drop for ReadAhead {
-    fn drop(&mut self) {
-        self.clear();
-    }
+/// Whether a fetch must leave no window behind.
+pub(crate) fn is_memory_short() -> bool {
+    pool(Share::QueueCache).available() == 0 || pool(Share::QueueCache).waiting() > 0
+}
+
+/// Whether a response may keep a window alive. Its client may never take it.
+pub(crate) fn may_lend_windows() -> bool {
+    pool(Share::QueueCache).used() < pool(Share::QueueCache).limit() / 4
 }

@@ -11,6 +11,7 @@ use super::partition::SharePartition;
 use super::transfer::{self, SendError, Series};
 use super::types::KeyHash;
 use bytes::Bytes;
+use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::{PeerError, Peers};
 use highwater_client::messages::{FETCH_BY_ID, fetch_one, fetch_topic, fetched_one};
 use highwater_config::node::NodeConfig;
@@ -25,7 +26,7 @@ use highwater_platform::{clock, threads};
 use highwater_proto::metadata::{LetterRange, RedriveJob, RedriveProgress, Transfer};
 use highwater_records::builder::BatchBuilder;
 use highwater_records::error::RecordError;
-use highwater_records::record::Records;
+use highwater_records::leased;
 use highwater_records::validate::ValidBatches;
 use highwater_replica::error::PartitionError;
 use highwater_security::acl::authorizer::Authorizer;
@@ -96,12 +97,19 @@ pub(crate) struct Redriver {
     peers: Arc<Peers>,
     authorizer: Option<Authorizer>,
     steps: Semaphore,
+    memory: Portion,
 }
 
 impl Redriver {
     pub(crate) fn new(node: Arc<NodeConfig>, peers: Arc<Peers>) -> Redriver {
         let authorizer = AclSettings::of(&node).map(Authorizer::new);
-        Redriver { node, peers, authorizer, steps: Semaphore::new(STEPS_MAX) }
+        Redriver {
+            node,
+            peers,
+            authorizer,
+            steps: Semaphore::new(STEPS_MAX),
+            memory: Portion::of(Share::QueueCache, 4),
+        }
     }
 
     /// Takes one step of a job. The last one must be stored. Only the caller changes the progress of the partition.
@@ -112,6 +120,7 @@ impl Redriver {
         series: &mut Series,
     ) -> Result<(), StepError> {
         let _turn = self.steps.acquire().await;
+        let _memory = self.memory.lease(2 * FETCH_BYTES as usize).await;
         let mut progress = self.progress_of(share, job);
         if let Some(step) = progress.copies.clone().filter(|step| !step.offsets.is_empty()) {
             return self.send_copies(share, progress, &step, series).await;
@@ -305,18 +314,20 @@ fn letters_in(
     origin: &Origin<'_>,
     offsets: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), RecordError> {
-    let (mut letters, mut end) = (Vec::new(), offsets.start);
+    let (mut letters, mut end, mut copied_bytes) = (Vec::new(), offsets.start, 0);
     for (found, bytes) in batches.each() {
         if found.header.producer_id.is_of_letters() {
-            for record in &Records::open(&bytes, BATCH_BYTES_MAX)? {
+            let (records, _memory) = leased::open(&bytes, BATCH_BYTES_MAX)?;
+            for record in &records {
                 let record = record?;
                 let Some((offset, epoch)) = origin.place_in(&record).filter(|_| offsets.contains(&record.offset))
                 else {
                     continue;
                 };
-                if letters.len() == LETTERS_MAX {
+                if letters.len() == LETTERS_MAX || copied_bytes > FETCH_BYTES as usize {
                     return Ok((letters, record.offset));
                 }
+                copied_bytes += record.content().len();
                 letters.push(Letter { at: record.offset, offset, epoch, copy: Payload::of(&record) });
             }
         }

@@ -1,6 +1,7 @@
 //! The share sessions of this broker. A session lists the partitions from which one member fetches here.
 
 use super::error::SessionError;
+use highwater_budget::{Lease, Pool};
 use highwater_ids::TopicPartition;
 use highwater_wire::share::{CLOSE_SESSION, OPEN_SESSION};
 use std::collections::{BTreeSet, HashMap};
@@ -8,6 +9,9 @@ use std::sync::Arc;
 
 /// The most partitions in all sessions together.
 const PARTITIONS_MAX: usize = 1_000_000;
+/// The memory of a session besides its names, and that of each of its partitions.
+const SESSION_BYTES: usize = 512;
+const PARTITION_BYTES: usize = 48;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SessionKey {
@@ -29,6 +33,7 @@ struct Session {
     connection: u64,
     partitions: BTreeSet<TopicPartition>,
     fetches: usize,
+    memory: Lease,
 }
 
 /// Invariant: `partition_count` is the sum over all sessions.
@@ -36,11 +41,12 @@ pub(super) struct Sessions {
     sessions: HashMap<SessionKey, Session>,
     sessions_max: usize,
     partition_count: usize,
+    pool: Arc<Pool>,
 }
 
 impl Sessions {
-    pub(crate) fn new(sessions_max: usize) -> Sessions {
-        Sessions { sessions: HashMap::new(), sessions_max, partition_count: 0 }
+    pub(crate) fn new(sessions_max: usize, pool: &Arc<Pool>) -> Sessions {
+        Sessions { sessions: HashMap::new(), sessions_max, partition_count: 0, pool: pool.clone() }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -64,7 +70,10 @@ impl Sessions {
                 return Err(SessionError::LimitReached);
             }
             let (connection, partitions) = (update.connection, BTreeSet::new());
-            self.sessions.insert(key.clone(), Session { next_epoch: 1, connection, partitions, fetches: 0 });
+            self.sessions.insert(
+                key.clone(),
+                Session { next_epoch: 1, connection, partitions, fetches: 0, memory: self.pool.charge(0) },
+            );
         } else {
             self.advance(key, update.epoch)?;
         }
@@ -72,12 +81,23 @@ impl Sessions {
             return Ok(Vec::new());
         }
         let session = self.sessions.get_mut(key).ok_or(SessionError::NotFound)?;
+        let bytes_of =
+            |partitions: usize| SESSION_BYTES + key.group.len() + key.member.len() + partitions * PARTITION_BYTES;
+        let new = update.added.iter().filter(|id| !session.partitions.contains(id)).count();
+        match self.pool.admit(bytes_of(session.partitions.len() + new) - session.memory.bytes()) {
+            Ok(more) => session.memory.merge(more),
+            Err(_) => {
+                self.close(key);
+                return Err(SessionError::LimitReached);
+            }
+        }
         self.partition_count -= session.partitions.len();
         session.partitions.extend(update.added);
         for forgotten in update.forgotten {
             session.partitions.remove(forgotten);
         }
         self.partition_count += session.partitions.len();
+        session.memory.resize(bytes_of(session.partitions.len()));
         if self.partition_count > PARTITIONS_MAX {
             self.close(key);
             return Err(SessionError::LimitReached);
@@ -104,6 +124,7 @@ impl Sessions {
 
     pub(crate) fn close(&mut self, key: &SessionKey) {
         if let Some(session) = self.sessions.remove(key) {
+            self.sessions.shrink_to(4 * self.sessions.len());
             self.partition_count -= session.partitions.len();
         }
     }
@@ -126,6 +147,7 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use highwater_budget::Share;
     use highwater_ids::TopicId;
 
     fn key(member: &str) -> SessionKey {
@@ -146,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_session_rotates_its_partitions_and_takes_only_the_next_epoch() {
-        let sessions = &mut Sessions::new(1);
+        let sessions = &mut Sessions::new(1, &Pool::new(Share::Queues, 1 << 20));
         assert_eq!(fetch(sessions, "a", 1, [&[0], &[]]), Err(SessionError::NotFound));
         assert_eq!(fetch(sessions, "a", 0, [&[0, 1, 2], &[]]), Ok(vec![0, 1, 2]));
         assert_eq!(fetch(sessions, "a", 2, [&[9], &[]]), Err(SessionError::WrongEpoch));
@@ -158,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_closed_connection_makes_room_for_another_session() {
-        let sessions = &mut Sessions::new(1);
+        let sessions = &mut Sessions::new(1, &Pool::new(Share::Queues, 1 << 20));
         for _ in 0..2 {
             assert_eq!(fetch(sessions, "a", 0, [&[0], &[]]), Ok(vec![0]));
         }
@@ -167,5 +189,17 @@ mod tests {
         assert_eq!(sessions.close_connection(7), [key("a")]);
         assert_eq!(sessions.partition_count, 0);
         assert_eq!(fetch(sessions, "b", 0, [&[0], &[]]), Ok(vec![0]));
+    }
+
+    #[test]
+    fn a_full_pool_refuses_only_new_sessions() {
+        let pool = Pool::new(Share::Queues, 1_000);
+        let sessions = &mut Sessions::new(9, &pool);
+        assert_eq!(fetch(sessions, "a", 0, [&[0], &[]]), Ok(vec![0]));
+        assert_eq!(fetch(sessions, "b", 0, [&[0], &[]]), Err(SessionError::LimitReached));
+        pool.fix_limit(0);
+        assert_eq!(fetch(sessions, "a", 1, [&[0], &[]]), Ok(vec![0]));
+        sessions.close_connection(7);
+        assert_eq!(pool.used(), 0);
     }
 }

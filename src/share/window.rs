@@ -10,6 +10,7 @@ use highwater_ids::*;
 use highwater_log::partition::reader::Chunk;
 use highwater_records::batch::{self, BatchAt};
 use highwater_records::error::RecordError;
+use highwater_records::leased;
 use highwater_records::scan::scan;
 use std::ops::Range;
 
@@ -47,6 +48,7 @@ impl Window {
                 if header.has_all_records() {
                     window.push(header.base_offset..header.end_offset(), &found);
                 } else if may_block {
+                    let _memory = leased::for_scan(found.of(&chunk.bytes));
                     scan(found.of(&chunk.bytes), usize::MAX, |it| window.push(it.offset..it.offset + 1, &found))?;
                 } else {
                     break;
@@ -64,6 +66,7 @@ impl Window {
             if of_batch[0].offsets.start >= offsets.end {
                 break;
             }
+            let _memory = leased::for_scan(&self.bytes[of_batch[0].batch.clone()]);
             scan(&self.bytes[of_batch[0].batch.clone()], usize::MAX, |record| {
                 if keys.len() == KEYS_MAX {
                     offsets.end = offsets.end.min(record.offset);
@@ -72,6 +75,7 @@ impl Window {
                 }
             })?;
         }
+        keys.shrink_to_fit();
         Ok(Window { keys: Some(keys), ..self })
     }
 
@@ -86,7 +90,9 @@ impl Window {
 
     /// Returns the bytes that the window keeps in memory.
     pub(crate) fn size(&self) -> usize {
-        self.bytes.len() + self.keys.as_ref().map_or(0, |keys| size_of_val(&keys[..]))
+        self.bytes.len()
+            + size_of_val(&self.stretches[..])
+            + self.keys.as_ref().map_or(0, |keys| size_of_val(&keys[..]))
     }
 
     /// Returns the first stretch that has a record at or after `from`.

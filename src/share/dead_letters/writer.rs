@@ -6,6 +6,7 @@ use super::target::{Target, TargetError, TargetTopic};
 use crate::error::ShareError;
 use crate::partition::SharePartition;
 use crate::transfer::{self, SendError, Series};
+use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
@@ -29,6 +30,8 @@ const RECORDS_MAX: i64 = 500;
 const BATCHES_MAX: usize = 32;
 /// The most threads that read source records. Each may hold one decompressed batch.
 const READS_MAX: usize = 2;
+/// About the most bytes of copied records in one batch.
+const COPIED_BYTES_MAX: usize = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Writes the dead letters of one broker.
@@ -38,6 +41,7 @@ pub(crate) struct DeadLetterWriter {
     peers: Arc<Peers>,
     batches: Semaphore,
     reads: Arc<Semaphore>,
+    memory: Portion,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +74,7 @@ impl DeadLetterWriter {
         controller: Arc<dyn ControllerChannel>,
     ) -> DeadLetterWriter {
         let (batches, reads) = (Semaphore::new(BATCHES_MAX), Arc::new(Semaphore::new(READS_MAX)));
-        DeadLetterWriter { node, controller, peers, batches, reads }
+        DeadLetterWriter { node, controller, peers, batches, reads, memory: Portion::of(Share::QueueCache, 2) }
     }
 
     /// Writes one batch of letters, and finishes their records once all in-sync replicas have it.
@@ -104,7 +108,9 @@ impl DeadLetterWriter {
             return self.create(target.topic).await.map(|()| Outcome::Progress);
         };
         let repeated = last.clone().filter(|last| dead.is_ok() && transfer::goes_to(last, topic.id));
-        let read_max = if repeated.is_some() { usize::MAX } else { batch_bytes_max };
+        let read_max = if repeated.is_some() { usize::MAX } else { batch_bytes_max.min(COPIED_BYTES_MAX) };
+        let mut memory =
+            self.memory.lease(if target.copies_records { 2 * COPIED_BYTES_MAX } else { records.len() << 9 }).await;
         let payloads = match target.copies_records {
             true => self.read_originals(source.clone(), &records, read_max).await?,
             false => vec![Payload::default(); records.len()],
@@ -112,6 +118,8 @@ impl DeadLetterWriter {
         let origin = Origin { group, topic: &source.topic, topic_id: source.id.topic, partition: source.id.partition };
         let limit = (batch_bytes_max, repeated.is_some());
         let batch = origin.batch(records.iter().zip(payloads), limit, share.leader_epoch, clock::wall_ms());
+        // The request is a second copy.
+        memory.resize(2 * batch.size());
         records.truncate(batch.len());
         // Kafka chooses the same partition.
         let count = i32::try_from(topic.partitions.len().max(1)).unwrap_or(i32::MAX);

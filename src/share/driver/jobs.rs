@@ -3,11 +3,13 @@
 use super::{Driver, QUICK_ATTEMPTS, TICK, UntilClosed};
 use crate::dead_letters::writer::{Outcome, WriteError};
 use crate::lookup::{for_each_head, timestamp_at};
+use crate::memory;
 use crate::partition::SharePartition;
 use crate::redrive::StepError;
 use crate::runs::State;
 use crate::transfer::Series;
 use crate::types::{Holdup, KeyHash};
+use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
 use highwater_metadata::share_state::redrive;
 use highwater_platform::backoff::Backoff;
@@ -137,6 +139,9 @@ impl Driver {
                     limits::SHARE_DEFERRED.note_usage(waiting, state.rules.deferred_max.unsigned_abs() as usize);
                 }
                 if machine.is_stalled(state.readable_end, &state.rules) {
+                    if memory::spare_bytes(pool(Share::Queues)) < memory::PARTITION_BYTES {
+                        pool(Share::Queues).refuse();
+                    }
                     let (group, topic, partition) = (&share.group, &share.source.topic, share.source.id.partition);
                     limits::SHARE_DEFERRED.note_refusal(format_args!(
                         "share group {group:?} takes no new records of {topic}-{partition}, because {waiting} wait for \

@@ -3,6 +3,7 @@
 
 use super::types::{Entry, ScheduleError};
 use crate::lookup::{LOOKUP_BYTES, Piece};
+use highwater_budget::{Lease, Share, pool};
 use highwater_records::due::due_ms;
 use highwater_records::record::Record;
 use highwater_replica::partition::Partition;
@@ -25,6 +26,7 @@ pub(super) fn entry_of(record: &Record<'_>) -> Entry {
 pub(super) struct DueRecords {
     kept: BTreeMap<Entry, Box<[u8]>>,
     bytes: usize,
+    memory: Lease,
     broker_bytes: Arc<AtomicUsize>,
     /// Counts the bytes that were read from the log. The caller may reset it.
     pub read_bytes: usize,
@@ -32,7 +34,13 @@ pub(super) struct DueRecords {
 
 impl DueRecords {
     pub(super) fn new(broker_bytes: Arc<AtomicUsize>) -> DueRecords {
-        DueRecords { kept: BTreeMap::new(), bytes: 0, broker_bytes, read_bytes: 0 }
+        DueRecords {
+            kept: BTreeMap::new(),
+            bytes: 0,
+            memory: pool(Share::QueueCache).charge(0),
+            broker_bytes,
+            read_bytes: 0,
+        }
     }
 
     /// Returns the record's key, value and headers; `None` if it was deleted.
@@ -40,7 +48,7 @@ impl DueRecords {
         if !self.kept.contains_key(&wanted) {
             let piece = Piece::read(source, wanted.offset, LOOKUP_BYTES, false)?;
             self.read_bytes += piece.bytes.len();
-            for records in piece.batches.iter().filter_map(|found| piece.records(found)) {
+            for (records, _memory) in piece.batches.iter().filter_map(|found| piece.records(found)) {
                 for record in &records {
                     let record = record?;
                     let entry = entry_of(&record);
@@ -53,17 +61,25 @@ impl DueRecords {
         Ok(self.kept.get(&wanted).map(|content| &content[..]))
     }
 
-    /// Forgets the records up to this one, which is delivered.
+    /// Forgets the records up to this one, which is delivered. Forgets more while the next steps of all partitions take
+    /// too much memory together.
     pub(super) fn forget_through(&mut self, last: Entry) {
         while let Some(first) = self.kept.first_entry().filter(|first| *first.key() <= last) {
             let content = first.remove();
+            self.count(0, content.len() + ENTRY_BYTES);
+        }
+        while self.broker_bytes.load(Relaxed) > self.memory.pool().limit() / 3
+            && let Some((_, content)) = self.kept.pop_last()
+        {
             self.count(0, content.len() + ENTRY_BYTES);
         }
     }
 
     /// If memory is short, the record takes the place of those that are due last.
     fn keep(&mut self, entry: Entry, content: &[u8], wanted: Entry) {
-        while self.bytes > STEP_BYTES_MAX && self.broker_bytes.load(Relaxed) > BROKER_BYTES_MAX {
+        while self.bytes > STEP_BYTES_MAX
+            && self.broker_bytes.load(Relaxed) > BROKER_BYTES_MAX.min(self.memory.pool().limit() / 4)
+        {
             match self.kept.last_entry().filter(|last| *last.key() > entry).map(|last| last.remove()) {
                 Some(dropped) => self.count(0, dropped.len() + ENTRY_BYTES),
                 None if entry == wanted => break,
@@ -77,6 +93,7 @@ impl DueRecords {
 
     fn count(&mut self, added: usize, removed: usize) {
         self.bytes = self.bytes + added - removed;
+        self.memory.resize(self.bytes.next_multiple_of(4 << 10));
         self.broker_bytes.fetch_add(added.wrapping_sub(removed), Relaxed);
     }
 }

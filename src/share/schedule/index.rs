@@ -13,9 +13,11 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// The most chunks that one step takes records from. Twice as many blocks may be in memory.
 const MERGED_MAX: usize = 512;
+/// The blocks that stay in memory while that is short.
+const SPARED_BLOCKS: usize = 4;
 
 /// The records in each block but a chunk's last. It is part of the stored format.
-fn block_records() -> usize {
+pub(super) fn block_records() -> usize {
     simulated::limit("schedule block records", 1_024) as usize
 }
 
@@ -102,6 +104,19 @@ impl Index {
 
     pub(super) fn fresh_count(&self) -> usize {
         self.fresh.len()
+    }
+
+    /// Estimates the memory of the index. The nodes of its trees are about half full.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let loaded: usize = self.chunks.values().filter_map(|chunk| Some(chunk.block.as_ref()?.0.capacity())).sum();
+        (2 * self.fresh.len() + loaded) * size_of::<Entry>() + 2 * self.chunks.len() * size_of::<Chunk>()
+    }
+
+    /// Frees the blocks but for those that are needed next. The log still has them.
+    pub(super) fn unload_blocks(&mut self) {
+        let mut loaded = Vec::from_iter(self.chunks.values_mut().filter(|chunk| chunk.block.is_some()));
+        loaded.sort_by_key(|chunk| chunk.stored.next_due_ms);
+        loaded.into_iter().skip(SPARED_BLOCKS).for_each(|chunk| chunk.block = None);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -295,6 +310,9 @@ mod tests {
                         assert!(entry.due_ms <= *now_ms && pending.pop_first() == Some(*entry));
                     }
                     journal.1.push(index.remove(&picks));
+                    if wait % 2 == 0 {
+                        index.unload_blocks();
+                    }
                 }
                 Event::Checkpoint => {
                     let (chunk, sealed) = index.seal(log.start, &mut read).unwrap();

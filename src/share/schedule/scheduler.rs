@@ -1,15 +1,17 @@
 //! The state of one partition's schedule on its leader. Its methods read the log, so they need a thread that may block.
 
 use super::due_records::{DueRecords, entry_of};
-use super::index::{Index, chunk_records};
+use super::index::{Index, block_records, chunk_records};
 use super::journal::{self, READ_BYTES, Tail};
 use super::types::ScheduleError;
 use crate::lookup::{BATCH_BYTES_MAX, Piece, for_each_record};
+use crate::memory;
 use crate::transfer::offsets_of;
+use highwater_budget::{Lease, Share, pool};
 use highwater_ids::Offset;
 use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleChunk, Transfer};
 use highwater_records::builder::{BatchBuilder, RECORD_START_BYTES_MAX};
-use highwater_records::record::Records;
+use highwater_records::leased;
 use highwater_replica::partition::Partition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -41,6 +43,7 @@ pub(super) struct Scheduler {
     /// The bytes that were scanned, and the records that were delivered, since the last checkpoint.
     since_checkpoint: (usize, usize),
     records: DueRecords,
+    memory: Lease,
 }
 
 /// Due records that have left the index.
@@ -81,6 +84,7 @@ impl Scheduler {
             last_entry: last,
             since_checkpoint,
             records,
+            memory: pool(Share::Queues).charge(memory::PARTITION_BYTES),
         })
     }
 
@@ -101,18 +105,19 @@ impl Scheduler {
 
     /// Adds the next committed records to the index.
     pub(super) fn scan(&mut self, last_stable: Offset) -> Result<(), ScheduleError> {
-        let mut bytes = 0;
+        let (mut bytes, fresh_max) = (0, self.fresh_max());
         while self.scanned_end < last_stable && bytes < TURN_BYTES_MAX {
             let piece = Piece::read(&self.source, self.scanned_end, READ_BYTES, true)?;
             bytes += piece.bytes.len();
             self.since_checkpoint.0 += piece.bytes.len();
             for found in piece.batches.iter().filter(|found| !found.header.is_control()) {
-                for record in &Records::open(found.of(&piece.bytes), BATCH_BYTES_MAX)? {
+                let (records, _memory) = leased::open(found.of(&piece.bytes), BATCH_BYTES_MAX)?;
+                for record in &records {
                     let record = record?;
                     if record.offset < self.scanned_end {
                         continue;
                     }
-                    if self.index.fresh_count() >= chunk_records() && self.delivered.is_empty() {
+                    if self.index.fresh_count() >= fresh_max && self.delivered.is_empty() {
                         return Ok(());
                     }
                     if !self.delivered.remove(&record.offset) {
@@ -170,9 +175,24 @@ impl Scheduler {
         Ok(batch)
     }
 
+    /// Brings the lease up to date, and frees blocks if memory is short.
+    pub(super) fn count_memory(&mut self) {
+        if memory::is_half_used(self.memory.pool()) {
+            self.index.unload_blocks();
+        }
+        let delivered_bytes = 2 * self.delivered.len() * size_of::<Offset>();
+        self.memory.resize(memory::PARTITION_BYTES + self.index.memory_bytes() + delivered_bytes);
+    }
+
+    /// Returns the number of fresh records at which a checkpoint moves them to the log.
+    fn fresh_max(&self) -> usize {
+        if memory::is_half_used(self.memory.pool()) { block_records() } else { chunk_records() }
+    }
+
     pub(super) fn needs_checkpoint(&self) -> bool {
         let (bytes, stepped) = self.since_checkpoint;
-        let is_long = bytes >= CHECKPOINT_BYTES || stepped.max(self.index.fresh_count()) >= chunk_records();
+        let is_long =
+            bytes >= CHECKPOINT_BYTES || stepped >= chunk_records() || self.index.fresh_count() >= self.fresh_max();
         self.delivered.is_empty() && (is_long || self.index.has_purged(self.log_start))
     }
 

@@ -3,6 +3,7 @@
 use super::clock::ClusterClock;
 use super::task::{Shared, Task};
 use super::types::ScheduleStatistics;
+use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -58,6 +59,7 @@ impl Schedules {
             peers,
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             kept_bytes: Arc::default(),
+            batches: Portion::of(Share::QueueCache, 2),
             delivered: 0.into(),
             log_limit: Default::default(),
         });

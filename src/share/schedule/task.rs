@@ -7,6 +7,7 @@ use super::scheduler::{Planned, Scheduler};
 use super::types::{ScheduleError, ScheduleStatistics};
 use crate::lookup::timestamp_at;
 use crate::transfer::{self, SendError, Series};
+use highwater_budget::Portion;
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::schedule::PAUSED;
@@ -50,6 +51,8 @@ pub(super) struct Shared {
     /// The threads that work for schedules.
     pub threads: Arc<Semaphore>,
     pub kept_bytes: Arc<AtomicUsize>,
+    /// The memory of the batches that are built or on their way.
+    pub batches: Portion,
     pub delivered: AtomicU64,
     pub log_limit: LogLimit,
 }
@@ -109,28 +112,34 @@ impl Task {
             let planning = delivery.filter(|_| scheduler.step_under_way().is_none());
             let is_due = |scheduler: &Scheduler, now_ms| scheduler.index.next_due_ms().is_some_and(|due| due <= now_ms);
             if scheduler.scanned_end < status.last_stable || planning.is_some_and(|(_, now)| is_due(&scheduler, now)) {
+                let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
                 let planned;
                 (scheduler, planned) = self
                     .blocking(scheduler, move |scheduler| {
                         scheduler.scan(status.last_stable)?;
+                        scheduler.count_memory();
                         planning.map_or(Ok(None), |((_, bytes_max), now_ms)| scheduler.plan(now_ms, bytes_max))
                     })
                     .await?;
                 if let Some((Planned { offsets, taken, batch: records }, ((target, _), _))) = planned.zip(planning) {
+                    // The request is a second copy.
+                    memory.resize(2 * records.size());
                     scheduler.transfer = Some(series.next(scheduler.transfer.as_ref(), target, offsets));
                     self.store_step(&mut scheduler, taken).await?;
-                    batch = Some(records);
+                    batch = Some((records, memory));
                 }
             }
 
             // Finish the step, which may be a former leader's.
             if let Some(((target, _), now_ms)) = delivery.filter(|_| scheduler.step_under_way().is_some()) {
-                let records = match batch.take() {
-                    Some(records) => records,
+                let (records, _memory) = match batch.take() {
+                    Some(planned) => planned,
                     None => {
+                        let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
                         let records;
                         (scheduler, records) = self.blocking(scheduler, move |it| it.batch_again(now_ms)).await?;
-                        records
+                        memory.resize(2 * records.size());
+                        (records, memory)
                     }
                 };
                 problem = self.send(&mut scheduler, &mut series, target, records).await?.err();
@@ -139,6 +148,7 @@ impl Task {
             if scheduler.needs_checkpoint() {
                 scheduler = self.checkpoint(scheduler).await?;
             }
+            scheduler.count_memory();
             // The next step would say that the last one is done. Without it, a much later leader would repeat that one.
             if scheduler.step_under_way().is_none() && stepped_at.take_if(|at| began >= *at + TICK).is_some() {
                 self.store_step(&mut scheduler, BTreeMap::new()).await?;

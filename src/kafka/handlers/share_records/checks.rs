@@ -64,7 +64,7 @@ impl From<ShareError> for ErrorReply {
         let code = match error {
             ShareError::NotLeader | ShareError::Unloaded => Code::NotLeaderOrFollower,
             ShareError::NotLoaded | ShareError::UnknownPartition => Code::UnknownTopicOrPartition,
-            ShareError::Unreadable(_) => Code::KafkaStorageError,
+            ShareError::Unreadable(_) | ShareError::NoMemory(_) => Code::KafkaStorageError,
             ShareError::NotStored => Code::CoordinatorNotAvailable,
             ShareError::Malformed(_) | ShareError::NeverAcquired(_) => Code::InvalidRequest,
             ShareError::NotHeld(_) | ShareError::RenewDisabled => Code::InvalidRecordState,

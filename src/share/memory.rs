@@ -1,0 +1,76 @@
+//! The memory of the state of share groups and schedules, and the order in which they give way.
+//!
+//! | used part of the pool | effect |
+//! |---|---|
+//! | half | schedules move their indexes to the log early |
+//! | three quarters | idle share partitions are unloaded; those with many waiting records take no new ones |
+//! | seven eighths | further share partitions are refused; the members of the others can still open sessions |
+//! | all | new sessions are refused |
+
+use super::types::Rules;
+use highwater_budget::{Lease, Pool, Shortage};
+use std::sync::Arc;
+
+/// A share partition without records: its state, its task and the first nodes of its trees.
+pub(crate) const PARTITION_BYTES: usize = 8 << 10;
+/// A run of unfinished records, with its places in the trees.
+pub(crate) const RUN_BYTES: usize = 192;
+/// A record's place in the line of its key.
+pub(crate) const KEY_BYTES: usize = 64;
+/// Each share partition may have this many waiting records, and as many locks, however many the others have.
+const RECORDS_GRANTED: i64 = 100;
+
+/// Returns the bytes that further unfinished records may take.
+pub(crate) fn spare_bytes(pool: &Pool) -> usize {
+    (pool.limit() / 4 * 3).saturating_sub(pool.used())
+}
+
+pub(crate) fn admit_partition(pool: &Arc<Pool>) -> Result<Lease, Shortage> {
+    if pool.available() < pool.limit() / 8 { Err(pool.refuse()) } else { pool.admit(PARTITION_BYTES) }
+}
+
+pub(crate) fn is_half_used(pool: &Pool) -> bool {
+    pool.used() > pool.limit() / 2
+}
+
+/// Lowers a group's limits to those that the pool affords for a partition with `waiting` records.
+pub(crate) fn affordable(rules: &Rules, waiting: i64, pool: &Pool) -> Rules {
+    let spare = (spare_bytes(pool) / (RUN_BYTES + KEY_BYTES)) as i64;
+    let waiting_max = if spare == 0 { RECORDS_GRANTED } else { (waiting + spare).max(RECORDS_GRANTED) };
+    let locks_max = if rules.defers() { spare.max(RECORDS_GRANTED) } else { i64::MAX };
+    Rules {
+        deferred_max: rules.deferred_max.min(waiting_max),
+        unfinished_max: rules.unfinished_max.min(locks_max),
+        ..*rules
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::claim::Claim;
+    use crate::golden::RULES;
+    use crate::machine::Machine;
+    use crate::types::KeyHash;
+    use highwater_budget::Share;
+    use highwater_ids::Offset;
+
+    #[test]
+    fn blocked_records_stop_at_the_pool_and_leave_other_partitions_their_part() {
+        let pool = Pool::new(Share::Queues, 256 << 10);
+        let rules = Rules { is_ordered: true, deferred_max: 100_000, ..RULES };
+        let fill = || {
+            let (mut machine, mut memory) = (Machine::default(), pool.charge(0));
+            machine.set_ordered(true);
+            while machine.has_work(Offset(i64::MAX), &affordable(&rules, machine.unfinished().waiting(), &pool)) {
+                let claim = &mut Claim::new("member".into(), 1, true);
+                machine.acquire_keyed(Some(KeyHash(1)), claim, &rules, highwater_platform::clock::now());
+                memory.resize(machine.memory_bytes(&rules));
+            }
+            (machine.unfinished().blocked, memory)
+        };
+        let (first, second) = (fill(), fill());
+        assert!(first.0 > 1_000 && second.0 == RECORDS_GRANTED, "{first:?} {second:?}");
+        assert!(pool.available() > PARTITION_BYTES);
+    }
+}
