@@ -14,6 +14,7 @@
 pub mod check;
 pub mod cutover;
 pub mod engine;
+mod memory;
 mod progress;
 pub mod records;
 pub mod reverse;

@@ -1,5 +1,6 @@
 //! Compares a partition with the source's, batch by batch. Runs on the partition's leader, a few seconds at a time.
 
+use super::memory;
 use super::source::client::Source;
 use super::source::error::SourceError;
 use super::source::metadata::SourceMetadata;
@@ -18,7 +19,6 @@ pub mod keys;
 
 pub use compare::Tally;
 
-const CHUNK_BYTES: usize = 4 << 20;
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// The pause after an empty response of a source that throttles.
 const EMPTY_PAUSE: Duration = Duration::from_millis(200);
@@ -69,10 +69,12 @@ impl Verification<'_> {
         let source_only = from.max(source_start)..status.log_start.min(common_end);
         let copy_only = from.max(status.log_start)..source_start.min(end);
         while offset < common_end && tally.difference.is_none() && clock::now() - began < STEP_TIME {
-            let theirs = self.source.read(self.metadata, self.topic, self.index, offset, CHUNK_BYTES as i32).await?;
+            let (their_memory, our_memory) = (memory::for_read(), memory::for_read());
+            let theirs =
+                self.source.read(self.metadata, self.topic, self.index, offset, their_memory.bytes() as i32).await?;
             let (partition, is_compacted) = (self.partition.clone(), self.is_compacted);
             let compared = threads::spawn_blocking(move || {
-                let ours = read(&partition, offset)?;
+                let ours = read(&partition, offset, our_memory.bytes())?;
                 Ok::<_, VerifyError>(compare::compare(&theirs, &ours, offset..common_end, is_compacted))
             });
             let (found, reached) = compared.await.map_err(|_| VerifyError::Local("the node is stopping".into()))??;
@@ -100,10 +102,10 @@ impl Verification<'_> {
 }
 
 /// Reads from the log. Blocks.
-fn read(partition: &Partition, offset: Offset) -> Result<Bytes, VerifyError> {
+fn read(partition: &Partition, offset: Offset, max_bytes: usize) -> Result<Bytes, VerifyError> {
     let request = ReadRequest {
         offset,
-        max_bytes: CHUNK_BYTES,
+        max_bytes,
         at_least_one: true,
         current_leader_epoch: LeaderEpoch::NONE,
         read_committed: false,

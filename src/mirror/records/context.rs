@@ -2,6 +2,7 @@
 
 use crate::source::client::Source;
 use crate::source::credentials::CredentialsDir;
+use highwater_budget::{Portion, Share, pool};
 use highwater_config::mirror::THROTTLED_RATE;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::image::Image;
@@ -22,8 +23,8 @@ use tokio::sync::Notify;
 
 /// The most that one response may hold. At 100 ms of round trip, one connection then carries about 100 MB/s.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
-/// The responses of all fetchers of a broker together. Each is copied once before its append.
-const ALL_RESPONSES_BYTES: usize = 128 << 20;
+/// A response is in memory twice, because it is copied before its append.
+pub(crate) const RESPONSE_COPIES: usize = 2;
 const RESPONSE_BYTES_MIN: usize = 16 << 10;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,6 +38,8 @@ pub(crate) struct CopyContext {
     pub findings: Notify,
     /// The number of running fetchers.
     pub fetchers: AtomicUsize,
+    /// The memory of their responses. They wait only for each other, because a comparison may take hours.
+    pub responses: Portion,
     throttle: Mutex<TokenBucket>,
     /// By the names of their links.
     sources: Mutex<BTreeMap<String, Source>>,
@@ -57,6 +60,7 @@ impl CopyContext {
             controller,
             findings: Notify::new(),
             fetchers: AtomicUsize::new(0),
+            responses: Portion::of(Share::Mirroring, 1),
             throttle: Mutex::new(TokenBucket::new(clock::now())),
             sources: Mutex::default(),
         }
@@ -88,7 +92,8 @@ impl CopyContext {
             return Err(later);
         }
         // A response is paid for after it came, so all fetchers together may overdraw by half a second.
-        let all = ALL_RESPONSES_BYTES.min(usize::try_from(rate / 2).unwrap_or(usize::MAX));
+        let all =
+            (pool(Share::Mirroring).limit() / RESPONSE_COPIES).min(usize::try_from(rate / 2).unwrap_or(usize::MAX));
         Ok((all / self.fetchers.load(Ordering::Relaxed).max(1)).clamp(RESPONSE_BYTES_MIN, RESPONSE_BYTES_MAX))
     }
 

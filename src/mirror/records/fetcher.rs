@@ -3,7 +3,7 @@
 //! It has one response in memory at a time, and asks for the next only when that one is appended. So its memory does
 //! not depend on the backlog or on the number of partitions.
 
-use super::context::{CopyContext, RESPONSE_BYTES_MAX};
+use super::context::{CopyContext, RESPONSE_BYTES_MAX, RESPONSE_COPIES};
 use super::copy::PartitionCopy;
 use super::meter::{Contact, ReadReplica};
 use super::receive::Step;
@@ -84,6 +84,8 @@ pub(crate) struct Fetcher {
     connection: Option<Connection>,
     contact: Contact,
     response_bytes: usize,
+    /// The size of the last response, if its first batch was larger than the fetch had asked for.
+    oversized_bytes: usize,
 }
 
 impl Fetcher {
@@ -107,6 +109,7 @@ impl Fetcher {
             connection: None,
             contact: Contact::default(),
             response_bytes: FIRST_RESPONSE_BYTES,
+            oversized_bytes: 0,
         }
     }
 
@@ -226,6 +229,8 @@ impl Fetcher {
             Some(connection) => connection,
             None => self.source.connect(self.broker).await?,
         };
+        let expected_bytes = max_bytes.max(std::mem::take(&mut self.oversized_bytes));
+        let memory = self.context.responses.lease(RESPONSE_COPIES * expected_bytes).await;
         let has_ids = !self.by_id.contains_key(&TopicId::default());
         let versions = if has_ids { FETCH_VERSIONS } else { 12..=12 };
         let request = |version| {
@@ -247,6 +252,8 @@ impl Fetcher {
         let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)).min(THROTTLE_MAX);
         let is_news = response.error_code == 0 && throttle.is_zero();
         let bytes = self.take(version, response, is_news).await;
+        drop(memory);
+        self.oversized_bytes = if bytes > max_bytes { bytes } else { 0 };
         self.context.note_fetched(bytes);
         if took > RESPONSE_TIME {
             self.response_bytes = (max_bytes / 2).max(FIRST_RESPONSE_BYTES / 16);

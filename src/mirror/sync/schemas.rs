@@ -3,6 +3,7 @@
 
 use super::context::SyncContext;
 use super::error::SyncError;
+use crate::memory;
 use crate::source::client::Source;
 use crate::source::error::SourceError;
 use crate::source::offsets::OffsetQuery;
@@ -13,7 +14,7 @@ use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::{clock, threads};
 use highwater_records::batch;
-use highwater_records::record::Records;
+use highwater_records::leased;
 use highwater_registry::copy::{Copied, CopyReport, Origin};
 use highwater_registry::journal;
 use highwater_registry::remote::{Remote, RemoteError, TEXT_BYTES_MAX};
@@ -24,7 +25,6 @@ use tokio::time::timeout;
 /// The link's option that keeps the source's registry after the copying has ended.
 const FORMER_SCHEMAS: &str = "former.schemas";
 const IDENTITY_WAIT: Duration = Duration::from_secs(1);
-const FETCH_BYTES: i32 = 4 << 20;
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The longest time for one read of the whole source.
 const READ_TIMEOUT: Duration = Duration::from_secs(600);
@@ -126,7 +126,8 @@ impl SchemaReader {
         }
         self.next = self.next.max(start);
         while self.next < end {
-            let (bytes, before) = (source.read(&metadata, name, 0, self.next, FETCH_BYTES).await?, self.next);
+            let memory = memory::for_read();
+            let (bytes, before) = (source.read(&metadata, name, 0, self.next, memory.bytes() as i32).await?, self.next);
             // If this call is cancelled, the reader begins again.
             let mut reader = std::mem::take(self);
             let replaying = threads::spawn_blocking(move || reader.replay(&bytes).map(|()| reader));
@@ -157,7 +158,8 @@ impl SchemaReader {
             if batch::compute_crc(found.of(bytes)) != found.header.crc {
                 return Err(format!("the batch at offset {} is damaged", found.header.base_offset));
             }
-            let records = Records::open(found.of(bytes), BATCH_BYTES_MAX).map_err(|error| error.to_string())?;
+            let (records, _memory) =
+                leased::open(found.of(bytes), BATCH_BYTES_MAX).map_err(|error| error.to_string())?;
             for record in records.iter().filter(|_| !found.header.is_control()) {
                 let record = record.map_err(|error| error.to_string())?;
                 if record.offset >= self.next

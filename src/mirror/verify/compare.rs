@@ -6,6 +6,7 @@
 use highwater_ids::Offset;
 use highwater_records::batch::{self, BatchHeader, PREFIX_BYTES};
 use highwater_records::error::RecordError;
+use highwater_records::leased;
 use highwater_records::record::{Record, Records};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -106,7 +107,9 @@ fn compare_batch(
             return Err(differs("the batches have different lengths or producers"));
         }
         let unreadable = |error: RecordError| differs(&format!("the batches differ, and one cannot be read: {error}"));
-        let (theirs, ours) = (open(theirs).map_err(unreadable)?, open(ours).map_err(unreadable)?);
+        let both = |bound: usize| Ok((open(theirs, bound / 2)?, open(ours, bound / 2)?));
+        let opened = leased::within_budget(their_bytes.len() + bytes.len(), 2 * DECOMPRESSED_BYTES_MAX, both);
+        let ((theirs, ours), _memory) = opened.map_err(unreadable)?;
         let mut our_records = ours.iter().flat_map(Records::iter).peekable();
         equal_records = 0;
         for theirs in theirs.iter().flat_map(Records::iter) {
@@ -131,8 +134,8 @@ fn compare_batch(
 }
 
 /// Returns `None` for a batch of which compaction has left only the header.
-fn open<'a>((header, bytes): &Batch<'a>) -> Result<Option<Records<'a>>, RecordError> {
-    (!header.is_empty()).then(|| Records::open(bytes, DECOMPRESSED_BYTES_MAX)).transpose()
+fn open<'a>((header, bytes): &Batch<'a>, bytes_max: usize) -> Result<Option<Records<'a>>, RecordError> {
+    (!header.is_empty()).then(|| Records::open(bytes, bytes_max)).transpose()
 }
 
 fn differing_part(theirs: &Record<'_>, ours: &Record<'_>) -> Option<&'static str> {

@@ -1,6 +1,7 @@
 //! Reads a partition and its source as a read_committed consumer does, and compares their live keys.
 
 use super::table::{KeyTable, KeyTally, Side};
+use crate::memory;
 use crate::records::batches;
 use crate::records::context::CopyContext;
 use crate::records::copy::PartitionCopy;
@@ -19,9 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, sleep_until};
 
-/// The keys of one table, which then takes 25 MiB. A partition with more keys is read several times.
-const KEYS_MAX: usize = 900_000;
-const CHUNK_BYTES: usize = 4 << 20;
 /// How often a reading goes on to the log's new end. Newer records may have replaced some of those that it was to read.
 const ENDS_MAX: usize = 3;
 const EMPTY_PAUSE: Duration = Duration::from_millis(200);
@@ -33,6 +31,7 @@ struct Comparison<'a> {
     partition: Arc<Partition>,
     source: Source,
     metadata: SourceMetadata,
+    read_bytes: usize,
 }
 
 struct CommittedRead {
@@ -87,14 +86,15 @@ async fn compare(context: &CopyContext, copy: &PartitionCopy) -> Result<(Offset,
     if metadata.topics.get(&*copy.topic).is_some_and(|theirs| !theirs.may_have_id(topic.source_topic_id)) {
         return Err("the source has deleted the topic".into());
     }
-    let comparison = Comparison { context, copy, partition, source, metadata };
+    let (read_memory, (keys_max, _table_memory)) = (memory::for_read(), memory::for_key_table());
+    let comparison = Comparison { context, copy, partition, source, metadata, read_bytes: read_memory.bytes() };
     let seal = image.mirrors.partition(copy.id).filter(|it| it.is_writable).and_then(|it| it.seal);
     let end = comparison.stable_end(Side::Copy).await?;
     let end = seal.map_or(end, |seal| seal.end.min(end));
 
     let (mut tally, mut next_hash) = (KeyTally::default(), Some(0));
     while let Some(first_hash) = next_hash {
-        let mut table = comparison.read_both(KeyTable::new(first_hash, KEYS_MAX)).await?;
+        let mut table = comparison.read_both(KeyTable::new(first_hash, keys_max)).await?;
         let start = comparison.ask(OffsetQuery::Start).await?;
         if let Some(suspects) = table.suspects(&(start..end), &mut tally) {
             table = comparison.read_both(table).await?;
@@ -158,7 +158,7 @@ impl Comparison<'_> {
     async fn read_copy(&self, offset: Offset) -> Result<CommittedRead, String> {
         let request = ReadRequest {
             offset,
-            max_bytes: CHUNK_BYTES,
+            max_bytes: self.read_bytes,
             at_least_one: true,
             current_leader_epoch: self.copy.epoch,
             read_committed: true,
@@ -174,11 +174,11 @@ impl Comparison<'_> {
     /// Obeys the link's throttle, unless a command waits.
     async fn read_source(&self, offset: Offset) -> Result<CommittedRead, String> {
         self.copy.leader(self.context).ok_or("the partition's leader has changed")?;
-        let (mut max_bytes, is_throttled) = (CHUNK_BYTES, !self.copy.keys.lock().is_urgent());
+        let (mut max_bytes, is_throttled) = (self.read_bytes, !self.copy.keys.lock().is_urgent());
         if is_throttled {
             max_bytes = loop {
                 match self.context.allowance() {
-                    Ok(allowed) => break allowed.min(CHUNK_BYTES),
+                    Ok(allowed) => break allowed.min(self.read_bytes),
                     Err(later) => sleep_until(later.into()).await,
                 }
             };
