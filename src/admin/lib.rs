@@ -38,6 +38,7 @@ mod doctor;
 mod events;
 pub mod gate;
 mod groups;
+mod messages;
 mod metrics;
 mod mirrors;
 mod moves;

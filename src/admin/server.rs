@@ -13,6 +13,7 @@ use super::gate::protection::Protection;
 use super::gate::service::Gate;
 use super::gate::visitor::Visitor;
 use super::groups::GroupsService;
+use super::messages::CallMemory;
 use super::metrics::Metrics;
 use super::metrics::counts::{self, Counts};
 use super::mirrors::service::MirrorsService;
@@ -29,16 +30,18 @@ use super::stop_check::StopCheck;
 use super::topics::TopicsService;
 use super::transactions::TransactionsService;
 use super::upgrade::UpgradeService;
-use futures::StreamExt;
+use futures::{StreamExt, TryFutureExt};
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::AdminParts;
 use highwater_backup::service::TierService;
+use highwater_budget::descriptors::DescriptorShares;
+use highwater_budget::{Portion, Share, pool};
 use highwater_cluster::recovery::recoverer::Recoverer;
 use highwater_config::node::ListenerConfig;
 use highwater_doctor::examiner::Examiner;
 use highwater_platform::network;
 use highwater_platform::stop::stopped;
-use highwater_platform::tls::connections::Connections;
+use highwater_platform::tls::connections::{ConnectionLimits, Connections};
 use highwater_platform::tls::grpc;
 use highwater_proto::{DESCRIPTORS, admin as api};
 use highwater_security::tls::node::NodeTls;
@@ -60,8 +63,12 @@ use tonic_health::server::HealthReporter;
 
 /// How long calls that are under way may take after the stop.
 const GRACE: Duration = Duration::from_secs(2);
-/// Connections of a protected port.
+/// Connections of the port, as far as the node has the descriptors. Within these bounds they take half of its memory.
+const CONNECTIONS_MIN: usize = 64;
 const CONNECTIONS_MAX: usize = 1_024;
+const CONNECTION_BYTES: usize = 48 << 10;
+/// The calls of one connection to a port without protection.
+const OPEN_CALLS_PER_CONNECTION_MAX: u32 = 256;
 /// Limits for a connection, which apply before its caller is known.
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
@@ -92,24 +99,40 @@ impl AdminPort {
             io::Error::new(error.kind(), format!("the admin listener cannot bind {}: {error}", listener.bind))
         })?;
         let address = socket.local_addr()?;
-        let connections = Connections::new(protection.is_on().then_some(CONNECTIONS_MAX));
-        let calls_max = protection.is_on().then_some(CALLS_PER_CONNECTION_MAX);
-        let incoming = grpc::incoming(socket, tls.admin_acceptor())?
-            .map(move |stream| stream.and_then(|stream| connections.admit(stream.peer(), stream)));
+        let affordable = (pool(Share::Admin).capacity() / 2 / CONNECTION_BYTES).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
+        // The other descriptors are for handshakes.
+        let open_max = affordable.min(DescriptorShares::of_node().admin / 3 * 2);
+        let connections =
+            Connections::new(ConnectionLimits { open_max, needs_credentials: protection.is_on(), refuses: false });
+        let calls_max = if protection.is_on() { CALLS_PER_CONNECTION_MAX } else { OPEN_CALLS_PER_CONNECTION_MAX };
+        let incoming =
+            grpc::incoming(socket, tls.admin_acceptor().with_handshakes_max(open_max / 2))?.map(move |stream| {
+                let stream = stream.and_then(|stream| connections.admit(stream.peer(), stream));
+                stream.map(|stream| stream.holding(pool(Share::Admin).charge(CONNECTION_BYTES)))
+            });
+        let messages = Portion::of(Share::Admin, 2);
         let port = AdminPort { router: Arc::default(), stop: stop.clone(), ready: ready.clone() };
         let (router, starting) = (port.router.clone(), AdminRouter::starting(ready));
-        let service = tower::service_fn(move |request: Request<Body>| {
+        let service = tower::service_fn(move |mut request: Request<Body>| {
+            let memory = CallMemory::of(&request, &messages);
+            if let Some(memory) = memory.clone() {
+                request = request.map(|body| memory.count_request(body));
+            }
             let gate = Gate { protection: protection.clone(), router: router.get().unwrap_or(&starting).clone() };
             let path = request.uri().path();
             let is_for_website = matches!(path, "/" | "/console") || path.starts_with("/console/");
-            match website
+            let responding: BoxFuture<Response<Body>, Infallible> = match website
                 .as_ref()
                 .filter(|_| is_for_website)
                 .and_then(|site| Some((site, Visitor::of(&gate, &request)?)))
             {
                 Some((website, visitor)) => website(request, visitor),
                 None => Box::pin(gate.serve(request)),
-            }
+            };
+            responding.map_ok(|response| match memory {
+                Some(memory) => memory.count_response(response),
+                None => response,
+            })
         });
         let task = tokio::spawn(async move {
             let mut shutdown = stop.clone();

@@ -4,15 +4,16 @@ use super::client::Client;
 use super::error::TelemetryError;
 use super::report::Report;
 use super::subscriptions::{Subscriptions, Terms};
-use super::table::{Instance, Table};
+use super::table::{Instance, SWEEP_EVERY, Table};
 use bytes::Bytes;
+use highwater_budget::{Share, pool};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::client_metrics::{ENABLE, PUSH_BYTES_MAX, TABLE_BYTES_MAX};
 use highwater_metadata::image::configs::Configs;
 use highwater_platform::{clock, threads};
 use highwater_records::compression::Compression;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -32,7 +33,7 @@ pub struct Collector {
     /// One permit, so that a change of the subscriptions is compiled once.
     compiler: Semaphore,
     decoders: Arc<Semaphore>,
-    table: Mutex<Table>,
+    table: Arc<Mutex<Table>>,
 }
 
 pub struct Push {
@@ -48,13 +49,20 @@ pub type Decoding = Box<dyn FnOnce() -> Result<Report, TelemetryError> + Send>;
 
 impl Collector {
     pub fn new(configs: &BrokerConfigs) -> Collector {
+        let pool = pool(Share::ClientMetrics);
+        if let Some(bytes) = configs.explicit(TABLE_BYTES_MAX) {
+            pool.fix_limit(bytes);
+        }
+        let table = Arc::new(Mutex::new(Table::new(pool, clock::now())));
+        pool.trim_with(&table, |table| table.lock().trim());
+        tokio::spawn(sweep(Arc::downgrade(&table)));
         Collector {
             is_enabled: configs.get(ENABLE),
             push_bytes_max: configs.get(PUSH_BYTES_MAX).unwrap_or(0),
             subscriptions: Mutex::default(),
             compiler: Semaphore::new(1),
             decoders: Arc::new(Semaphore::new(DECODERS_MAX)),
-            table: Mutex::new(Table::new(configs.get(TABLE_BYTES_MAX), clock::now())),
+            table,
         }
     }
 
@@ -136,5 +144,12 @@ impl Collector {
         let compiled = compiled.map_err(|_| TelemetryError::Busy)?;
         *self.subscriptions.lock() = compiled.clone();
         Ok(compiled)
+    }
+}
+
+/// Frees the reports of clients that have gone, also if no other client comes.
+async fn sweep(table: Weak<Mutex<Table>>) {
+    while table.upgrade().map(|table| table.lock().sweep(clock::now())).is_some() {
+        tokio::time::sleep(SWEEP_EVERY).await;
     }
 }

@@ -4,8 +4,8 @@ use super::error::TelemetryError;
 use super::otlp::{self, Labels, Point};
 use super::summary::{self, Summary};
 use highwater_records::compression::Compression;
-use highwater_records::decompress;
 use highwater_records::error::RecordError;
+use highwater_records::{decompress, leased};
 use std::collections::HashMap;
 
 /// The memory for the points of one report.
@@ -39,11 +39,12 @@ impl Report {
         let plain = match codec {
             Compression::None => push,
             _ => {
-                decompressed = decompress(codec, push, plain_max).map_err(|error| match error {
+                let decoded = leased::within_budget(push.len(), plain_max, |bound| decompress(codec, push, bound));
+                decompressed = decoded.map_err(|error| match error {
                     RecordError::TooLarge(_) => TelemetryError::TooLarge(plain_max),
                     other => TelemetryError::Malformed(other.to_string()),
                 })?;
-                &decompressed
+                &decompressed.0
             }
         };
         let (mut points, mut omitted, mut bytes) = (Vec::new(), 0_u32, 0);

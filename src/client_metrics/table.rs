@@ -6,6 +6,7 @@ use super::client::{Client, InstanceId};
 use super::error::TelemetryError;
 use super::report::Report;
 use super::subscriptions::Terms;
+use highwater_budget::{Lease, Pool};
 use highwater_telemetry::limits;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 const INSTANCE_BYTES: usize = 1_024;
 /// A silent client stays for three intervals, and at least this long.
 const KEPT_MIN: Duration = Duration::from_secs(60);
-const SWEEP_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
 /// One client. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -41,14 +42,13 @@ pub(crate) struct Table {
     instances: HashMap<InstanceId, Instance>,
     /// The instance that was silent longest comes first.
     by_age: BTreeMap<u64, InstanceId>,
-    bytes: usize,
-    bytes_max: usize,
+    memory: Lease,
     swept_at: Instant,
 }
 
 impl Table {
-    pub(crate) fn new(bytes_max: usize, now: Instant) -> Table {
-        Table { instances: HashMap::new(), by_age: BTreeMap::new(), bytes: 0, bytes_max, swept_at: now }
+    pub(crate) fn new(pool: &Arc<Pool>, now: Instant) -> Table {
+        Table { instances: HashMap::new(), by_age: BTreeMap::new(), memory: pool.charge(0), swept_at: now }
     }
 
     /// Notes that a client learns its terms. It may ask once in an interval, and whenever a push has told it to.
@@ -147,10 +147,15 @@ impl Table {
             age,
         };
         change(&mut instance);
-        self.bytes += instance.bytes();
+        self.memory.resize(self.memory.bytes() + instance.bytes());
         self.by_age.insert(age, id);
         self.instances.insert(id, instance);
-        while self.bytes > self.bytes_max
+        self.trim();
+    }
+
+    /// Forgets the clients that were silent longest, down to the pool's limit.
+    pub(crate) fn trim(&mut self) {
+        while self.memory.bytes() > self.memory.pool().limit()
             && let Some((_, oldest)) = self.by_age.pop_first()
         {
             if self.remove(oldest).is_some_and(|forgotten| forgotten.client.is_connected()) {
@@ -159,19 +164,20 @@ impl Table {
         }
     }
 
-    fn sweep(&mut self, now: Instant) {
+    pub(crate) fn sweep(&mut self, now: Instant) {
         self.swept_at = now;
         let over = self.instances.iter().filter(|(_, instance)| instance.is_over(now));
         for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.remove(id);
         }
-        limits::CLIENT_METRICS_BYTES.note_usage(self.bytes, self.bytes_max);
+        self.instances.shrink_to(2 * self.instances.len());
+        limits::CLIENT_METRICS_BYTES.note_usage(self.memory.bytes(), self.memory.pool().limit());
     }
 
     fn remove(&mut self, id: InstanceId) -> Option<Instance> {
         let instance = self.instances.remove(&id)?;
         self.by_age.remove(&instance.age);
-        self.bytes -= instance.bytes();
+        self.memory.resize(self.memory.bytes() - instance.bytes());
         Some(instance)
     }
 }

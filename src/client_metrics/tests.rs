@@ -4,6 +4,7 @@ use super::report::{POINTS_BYTES_MAX, Report, SUMMARY_BYTES_MAX};
 use super::subscriptions::{Subscriptions, Terms};
 use super::summary::Summary;
 use super::table::Table;
+use highwater_budget::{Pool, Share};
 use highwater_platform::clock;
 use highwater_records::compress;
 use highwater_records::compression::Compression;
@@ -113,7 +114,8 @@ fn a_report_is_bounded_and_keeps_its_summary() {
 #[test]
 fn requests_keep_to_the_interval() {
     let (start, connection, terms) = (clock::now(), connection("User:a"), every_second());
-    let (mut table, at) = (Table::new(1 << 20, start), |ms| start + Duration::from_millis(ms));
+    let (mut table, at) =
+        (Table::new(&Pool::new(Share::ClientMetrics, 1 << 20), start), |ms| start + Duration::from_millis(ms));
     let me = || client(7, &connection);
     table.subscribe(me(), &terms, at(0)).unwrap();
     assert_eq!(table.subscribe(me(), &terms, at(1)), Err(TooEarly));
@@ -137,7 +139,7 @@ fn requests_keep_to_the_interval() {
 #[test]
 fn another_principal_cannot_replace_the_report_of_a_connected_client() {
     let (now, owner, other, terms) = (clock::now(), connection("User:a"), connection("User:b"), every_second());
-    let mut table = Table::new(1 << 20, now);
+    let mut table = Table::new(&Pool::new(Share::ClientMetrics, 1 << 20), now);
     table.subscribe(client(7, &owner), &terms, now).unwrap();
     assert_eq!(table.admit(&client(7, &other), &terms, true, now).unwrap_err(), IdInUse);
     assert_eq!(table.subscribe(client(7, &connection("User:a")), &terms, now), Ok(()), "a new connection");
@@ -146,7 +148,7 @@ fn another_principal_cannot_replace_the_report_of_a_connected_client() {
 #[test]
 fn the_table_forgets_the_longest_silent_the_gone_and_the_expired() {
     let (now, open, terms) = (clock::now(), connection("User:a"), every_second());
-    let mut table = Table::new(3_500, now);
+    let mut table = Table::new(&Pool::new(Share::ClientMetrics, 3_500), now);
     let ids = |table: &mut Table, seconds| {
         let listed = table.list(now + Duration::from_secs(seconds));
         let mut ids: Vec<u128> = listed.iter().map(|instance| instance.client.instance.0.as_u128()).collect();

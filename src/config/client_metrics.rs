@@ -20,6 +20,7 @@ configs! {
     /// Whether the broker offers clients to push their metrics (KIP-714).
     ENABLE: bool = define("highwater.client.metrics.enable", "true", BOOLEAN);
     /// Memory for the newest metrics of all clients. Above it, the broker forgets the client that was silent longest.
+    /// Unless it is set, a node with little memory takes less.
     TABLE_BYTES_MAX: usize = define("highwater.client.metrics.max.bytes", "67108864", at_least(1 << 20));
     /// The most subscriptions to client metrics.
     SUBSCRIPTIONS_MAX: usize = define("highwater.client.metrics.subscriptions.max", "100", int(0, I32));

@@ -12,9 +12,11 @@ const STRATEGIES: Kind = Kind::OneOf(&[BY_TOPIC, BY_RECORD, BY_BOTH]);
 
 configs! {
     BROKER_CONFIGS: Broker;
-    /// Memory for the schemas that a node keeps unpacked and parsed.
+    /// Memory for the schemas that a node keeps unpacked and parsed. Unless it is set, a node with little memory takes
+    /// less.
     CACHE_BYTES: usize = define("highwater.schemas.cache.bytes", "67108864", at_least(1 << 20));
-    /// Open connections of the schema listener.
+    /// Open connections of the schema listener. Unless it is set, a small node has fewer, and a new connection
+    /// replaces an idle one.
     CONNECTIONS_MAX: usize = define("highwater.schemas.connections.max", "4096", POSITIVE);
     /// The most bytes that all schemas take together, compressed. Every node keeps them in memory.
     BYTES_MAX: u64 = define("highwater.schemas.max.bytes", "67108864", int(0, 512 << 20)).dynamic();

@@ -258,7 +258,7 @@ impl Plan {
         let is_deleted = is_deleted || taken.is_some();
         let imports =
             self.view.imported(context_of(subject), &content.references).and_then(|found| self.view.imports(&found));
-        let parsed = imports.and_then(|imports| Ok(Schema::parse(content.format, &content.text, &imports)?));
+        let parsed = imports.and_then(|imports| Ok(self.view.cache.parse(content.format, &content.text, &imports)?));
         let stored =
             StoredVersion { version, id, is_deleted, registered_ms: entry.registered_ms.unwrap_or(0), is_mirrored };
         let schema = Some(content.pack(guid, parsed.as_ref().ok(), true)?);

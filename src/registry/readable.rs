@@ -25,7 +25,10 @@ impl View {
         let (id, payload) = framing::split(part, bytes, headers).ok()?;
         let schema = self.by_id(id, &self.resolve_alias(&subject_of(topic, part))).ok()?;
         let parsed = self.parsed(&schema).map_err(|error| error.to_string());
-        let json = parsed.and_then(|parsed| parsed.to_json(payload).map_err(|flaw| flaw.to_string()));
+        let json = parsed.and_then(|parsed| {
+            let _memory = self.cache.value_memory(&parsed, payload)?;
+            parsed.to_json(payload).map_err(|flaw| flaw.to_string())
+        });
         Some(Decoded { schema, json })
     }
 

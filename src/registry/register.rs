@@ -191,9 +191,9 @@ fn candidate(view: &View, request: &Request) -> Outcome<Candidate> {
     let normalizes = request.normalizes || config.normalize == Some(true);
     let imported = view.imported(context, &content.references)?;
     let imports = view.imports(&imported)?;
-    let mut parsed = Schema::parse(content.format, &content.text, &imports)?;
+    let mut parsed = view.cache.parse(content.format, &content.text, &imports)?;
     if normalizes {
-        parsed = Schema::parse(content.format, &parsed.normalized()?, &imports)?;
+        parsed = view.cache.parse(content.format, &parsed.normalized()?, &imports)?;
         content.references.sort();
         content.references.dedup();
     }

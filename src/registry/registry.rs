@@ -6,6 +6,7 @@ use super::copy::{self, Copied, CopyReport, Origin};
 use super::error::{ErrorKind, Outcome, RegistryError};
 use super::register::{self, Registration, Request};
 use super::view::{Found, View};
+use highwater_budget::{Share, node, pool};
 use highwater_config::node::NodeConfig;
 use highwater_config::schemas::{BYTES_MAX, CACHE_BYTES};
 use highwater_metadata::image::config_layers::ConfigLayers;
@@ -30,6 +31,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for the newest metadata, before a read makes do with this node's.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 const CONFLICT_PAUSES: Backoff = Backoff::from_millis(1, 50);
+/// A thread holds two parsed schemas while it compares them, so a node with little memory has few.
+const NODE_BYTES_PER_THREAD: usize = 512 << 20;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -58,8 +61,12 @@ impl Registry {
         controller: Arc<dyn ControllerChannel>,
         proof: LeadershipProof,
     ) -> Registry {
-        let cache = Arc::new(Cache::new(config.kafka.get(CACHE_BYTES)));
-        let threads = Arc::new(Semaphore::new((process::cores() / 2).max(2)));
+        if let Some(bytes) = config.kafka.explicit(CACHE_BYTES) {
+            pool(Share::SchemaCache).fix_limit(bytes);
+        }
+        let cache = Cache::new(pool(Share::SchemaCache));
+        let threads =
+            Arc::new(Semaphore::new((process::cores() / 2).min(node::limit().bytes / NODE_BYTES_PER_THREAD).max(2)));
         Registry(Arc::new(Shared { config, quorum, controller, proof, cache, threads }))
     }
 

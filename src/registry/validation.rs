@@ -3,6 +3,7 @@
 use super::counts;
 use super::names::subject_of;
 use super::view::{Found, Shown, View};
+use highwater_budget::{Share, pool};
 use highwater_config::schemas::{Demand, SubjectStrategy, Validation};
 use highwater_records::batch::BatchHeader;
 use highwater_records::compression::Compression;
@@ -12,7 +13,7 @@ use highwater_records::record::{Record, Records};
 use highwater_schema::Schema;
 use highwater_schema::bounds::Steps;
 use highwater_schema::framing::{self, Part, Payload, SchemaId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -20,7 +21,7 @@ use std::sync::atomic::Ordering;
 const LISTED_MAX: usize = 100;
 /// The most bytes of a decompressed batch. All of them are held in memory.
 pub const BATCH_BYTES_MAX: usize = 64 << 20;
-/// The most schemas that the records of one batch may name. Each stays parsed until the batch is checked.
+/// The most schemas that the records of one batch may name.
 const SCHEMAS_MAX: usize = 1_000;
 /// Each batch gets the steps of this many bytes, because an earlier one of the request may have used up all others.
 const BATCH_ALLOWANCE_BYTES: usize = 512;
@@ -69,35 +70,59 @@ pub fn check(
             accepted: BTreeMap::new(),
             named: BTreeMap::new(),
             last: None,
+            seen: BTreeSet::new(),
+            held_bytes: 0,
         })
     }));
     let mut misfits = Misfits::default();
     steps.grant(BATCH_ALLOWANCE_BYTES);
-    for (index, record) in (0..).zip(&Records::open(batch, decompressed_max)?) {
-        let record = record?;
-        let Err((part, misfit)) =
-            checkers.iter_mut().try_for_each(|one| one.check(&record, steps).map_err(|misfit| (one.part, misfit)))
-        else {
-            continue;
-        };
-        misfits.count += 1;
-        misfits.lacks_schema |= matches!(misfit, Misfit::NoSchema(_));
-        let (Misfit::NoSchema(reason) | Misfit::Data(reason)) = misfit;
-        misfits.listed.push(Rejected {
-            index,
-            reason: Rejection::Schema(format!("its {} does not fit: {reason}", part.name()).into()),
-        });
-        // The batch is refused anyway, and each further misfit costs a lookup and a message.
-        if misfits.count == LISTED_MAX || steps.are_used_up() {
+    let records = Records::open(batch, decompressed_max)?;
+    // If the batch's schemas do not fit into memory together, later passes check the records that were put off.
+    let mut put_off = Vec::<bool>::new();
+    'passes: loop {
+        let wanted = std::mem::take(&mut put_off);
+        for (place, (index, record)) in (0..).zip(&records).enumerate() {
+            let record = record?;
+            if !wanted.is_empty() && wanted.get(place) != Some(&true) {
+                continue;
+            }
+            let Err((part, misfit)) =
+                checkers.iter_mut().try_for_each(|one| one.check(&record, steps).map_err(|misfit| (one.part, misfit)))
+            else {
+                continue;
+            };
+            misfits.lacks_schema |= matches!(misfit, Misfit::NoSchema(_));
+            let (Misfit::NoSchema(reason) | Misfit::Data(reason)) = misfit else {
+                put_off.resize(place, false);
+                put_off.push(true);
+                continue;
+            };
+            misfits.count += 1;
+            misfits.listed.push(Rejected {
+                index,
+                reason: Rejection::Schema(format!("its {} does not fit: {reason}", part.name()).into()),
+            });
+            // The batch is refused anyway, and each further misfit costs a lookup and a message.
+            if misfits.count == LISTED_MAX || steps.are_used_up() {
+                break 'passes;
+            }
+        }
+        if put_off.is_empty() {
             break;
         }
+        for one in &mut checkers {
+            (one.accepted, one.named, one.last, one.held_bytes) = Default::default();
+        }
     }
+    misfits.listed.sort_by_key(|rejected| rejected.index);
     Ok(misfits)
 }
 
 enum Misfit {
     NoSchema(String),
     Data(String),
+    /// This pass has no memory for the record's schema.
+    PutOff,
 }
 
 struct Checker<'a> {
@@ -111,6 +136,10 @@ struct Checker<'a> {
     named: BTreeMap<SchemaId, Arc<Schema>>,
     /// The last record's entry of `accepted`, if the subject depends on the topic alone.
     last: Option<(SchemaId, Option<Arc<Schema>>)>,
+    /// The keys of `accepted` in all passes.
+    seen: BTreeSet<(SchemaId, String)>,
+    /// The memory of the schemas of this pass, which the cache may have dropped.
+    held_bytes: usize,
 }
 
 impl Checker<'_> {
@@ -124,6 +153,7 @@ impl Checker<'_> {
         }
         let Some((_, Some(schema))) = &self.last else { return Ok(()) };
         steps.grant(bytes.len());
+        let _memory = self.view.cache.value_memory(schema, payload).map_err(Misfit::Data)?;
         schema.check(payload, steps).map_err(|flaw| Misfit::Data(format!("{flaw} (schema {id})")))
     }
 
@@ -134,7 +164,8 @@ impl Checker<'_> {
                 if !self.named.contains_key(&id) {
                     let found =
                         self.view.by_id(id, "").map_err(|_| Misfit::NoSchema(format!("no schema has the id {id}")))?;
-                    self.named.insert(id, self.parsed(&found)?);
+                    let schema = self.parsed(id, &found)?;
+                    self.named.insert(id, schema);
                 }
                 self.named[&id].record_name(payload).map_err(|flaw| Misfit::Data(flaw.to_string()))?
             }
@@ -143,7 +174,7 @@ impl Checker<'_> {
         if let Some(known) = self.accepted.get(&key) {
             return Ok(known.clone());
         }
-        if self.accepted.len() >= SCHEMAS_MAX {
+        if self.seen.len() >= SCHEMAS_MAX && !self.seen.contains(&key) {
             return Err(Misfit::Data(format!("its batch names more than {SCHEMAS_MAX} schemas")));
         }
         let subject = self.view.resolve_alias(&match self.demand.subject {
@@ -160,12 +191,17 @@ impl Checker<'_> {
                 .content(&found)
                 .is_ok_and(|it| it.rule_set.as_ref().is_some_and(|rules| !rules.encoding_rules.is_empty()))
         };
-        let schema = (self.demand.reads_data && !is_encoded()).then(|| self.parsed(&found)).transpose()?;
+        let schema = (self.demand.reads_data && !is_encoded()).then(|| self.parsed(id, &found)).transpose()?;
+        self.seen.insert(key.clone());
         self.accepted.insert(key, schema.clone());
         Ok(schema)
     }
 
-    fn parsed(&self, found: &Found) -> Result<Arc<Schema>, Misfit> {
-        self.view.parsed(found).map_err(|error| Misfit::Data(format!("schema {} cannot be read: {error}", found.id)))
+    fn parsed(&mut self, id: SchemaId, found: &Found) -> Result<Arc<Schema>, Misfit> {
+        if self.held_bytes > pool(Share::SchemaCache).capacity() / 2 && !self.named.contains_key(&id) {
+            return Err(Misfit::PutOff);
+        }
+        let unreadable = |error| Misfit::Data(format!("schema {} cannot be read: {error}", found.id));
+        self.view.parsed(found).map_err(unreadable).inspect(|schema| self.held_bytes += schema.memory_bytes())
     }
 }

@@ -195,7 +195,7 @@ impl View {
             .flat_map(|one| one.stored.fingerprint.iter().copied());
         self.cache.parsed(&Vec::from_iter(key), || {
             let content = self.content(found)?;
-            Ok(Schema::parse(content.format, &content.text, &self.imports(&imported)?)?)
+            Ok(self.cache.parse(content.format, &content.text, &self.imports(&imported)?)?)
         })
     }
 

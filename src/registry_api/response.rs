@@ -75,10 +75,12 @@ pub(crate) fn body(value: impl Serialize) -> Vec<u8> {
 }
 
 /// `accepts_own_type` is false for a client that takes only `application/json`.
-pub(crate) fn of(reply: Reply, accepts_own_type: bool) -> Response<Full<Bytes>> {
+pub(crate) fn of(reply: Result<Bytes, Failure>, accepts_own_type: bool) -> Response<Full<Bytes>> {
     let (status, content) = match reply {
         Ok(content) => (StatusCode::OK, content),
-        Err(failure) => (failure.status(), body(json!({ "error_code": failure.code, "message": failure.message }))),
+        Err(failure) => {
+            (failure.status(), body(json!({ "error_code": failure.code, "message": failure.message })).into())
+        }
     };
     let mut response = Response::new(Full::from(content));
     *response.status_mut() = status;

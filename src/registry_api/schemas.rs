@@ -3,6 +3,7 @@
 use super::call::Call;
 use super::response::body;
 use super::route::SchemaPart;
+use highwater_budget::{Share, pool};
 use highwater_registry::error::{ErrorKind, Outcome};
 use highwater_registry::names::{Version, context_label, context_of, is_context};
 use highwater_registry::view::{Found, Shown, View};
@@ -71,10 +72,17 @@ pub(crate) fn list(view: &View, call: &Call) -> Outcome<Vec<u8>> {
         latest.into_iter().chain((!only_latest).then(|| view.versions(subject, shown)).into_iter().flatten())
     });
     let page = Vec::from_iter(call.page(versions).take(LISTED_MAX));
-    if page.iter().map(Found::bytes).sum::<usize>() > LISTED_BYTES_MAX {
+    if page.iter().map(Found::bytes).sum::<usize>() > LISTED_BYTES_MAX.min(pool(Share::Responses).capacity() / 2) {
         return Err(ErrorKind::TooLarge.because("These schemas are too large for one response. Give a lower limit."));
     }
-    Ok(body(page.iter().map(|found| call.entry(view, found)).collect::<Outcome<Vec<_>>>()?))
+    // Each schema is unpacked only while it is printed.
+    let mut list = vec![b'['];
+    for (place, found) in page.iter().enumerate() {
+        list.extend((place > 0).then_some(b','));
+        list.extend(body(call.entry(view, found)?));
+    }
+    list.push(b']');
+    Ok(list)
 }
 
 fn scope(view: &View, call: &Call) -> String {

@@ -8,11 +8,13 @@ use super::response::{self, Failure, Reply};
 use super::{handler, route};
 use bytes::Bytes;
 use futures::StreamExt;
+use highwater_budget::descriptors::DescriptorShares;
+use highwater_budget::{LeasedBytes, Portion, PortionLease, Share, pool};
 use highwater_config::node::{ListenerConfig, NodeConfig};
 use highwater_config::schemas::CONNECTIONS_MAX;
 use highwater_platform::network;
 use highwater_platform::stop::stopped;
-use highwater_platform::tls::connections::{ConnectionInfo, Connections};
+use highwater_platform::tls::connections::{ConnectionInfo, ConnectionLimits, Connections};
 use highwater_platform::tls::grpc;
 use highwater_registry::{Registry, counts};
 use highwater_security::acl::authorizer::Authorizer;
@@ -33,7 +35,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
@@ -42,8 +44,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The request line and the headers, which are read before the caller is known.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 /// A schema of 1 MiB takes more as a string of JSON.
-const BODY_BYTES_MAX: u32 = 4 << 20;
-const ALL_BODIES_BYTES_MAX: usize = 64 << 20;
+const BODY_BYTES_MAX: usize = 4 << 20;
+/// The most bytes that are read of a body that is too large.
+const DISCARDED_BYTES_MAX: usize = 64 << 20;
+/// A request's schema is in memory this many times, before it is parsed.
+const BODY_COPIES: usize = 4;
+/// The memory of a connection. It covers a body or a response of up to [`SMALL_BYTES_MAX`].
+const CONNECTION_BYTES: usize = 48 << 10;
+const SMALL_BYTES_MAX: usize = 8 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The parts of the node that the listener uses.
@@ -60,7 +68,8 @@ struct Server {
     doorman: Doorman,
     authorizer: Option<Authorizer>,
     audit: Option<AuditLog>,
-    body_bytes: Arc<Semaphore>,
+    bodies: Portion,
+    responses: Portion,
 }
 
 /// Binds the port, and serves on it until `stop` turns true.
@@ -71,15 +80,21 @@ pub async fn serve(
 ) -> io::Result<(SocketAddr, JoinHandle<()>)> {
     let ListenerParts { config, registry, tls, logins, audit } = parts;
     let socket = network::listen(&listener.bind).await?;
-    let (address, open_max) = (socket.local_addr()?, config.kafka.get(CONNECTIONS_MAX));
-    let mut incoming = grpc::incoming(socket, tls.schema_acceptor(&listener.name))?;
-    let (connections, needs_login) = (Connections::new(Some(open_max)), listener.protocol.has_sasl());
+    let (address, configured) = (socket.local_addr()?, config.kafka.explicit(CONNECTIONS_MAX));
+    // The other descriptors are for handshakes.
+    let affordable = (pool(Share::Connections).capacity() / 4 / CONNECTION_BYTES)
+        .min(DescriptorShares::of_node().schema_clients / 3 * 2);
+    let open_max = configured.unwrap_or(affordable.min(config.kafka.get(CONNECTIONS_MAX)));
+    let mut incoming = grpc::incoming(socket, tls.schema_acceptor(&listener.name).with_handshakes_max(affordable / 2))?;
+    let needs_credentials = listener.protocol.has_sasl();
+    let connections = Connections::new(ConnectionLimits { open_max, needs_credentials, refuses: configured.is_some() });
     let server = Arc::new(Server {
         registry,
         authorizer: AclSettings::of(&config).map(Authorizer::new),
         doorman: Doorman { config, listener, tls, logins, known: Default::default() },
         audit,
-        body_bytes: Arc::new(Semaphore::new(ALL_BODIES_BYTES_MAX)),
+        bodies: Portion::of(Share::Requests, 3),
+        responses: Portion::of(Share::Responses, 4),
     });
     let task = tokio::spawn(async move {
         // Dropping this set closes the connections.
@@ -97,12 +112,10 @@ pub async fn serve(
                 continue;
             };
             limits::SCHEMA_CONNECTIONS.note_usage(connections.open(), open_max);
+            let stream = stream.holding(pool(Share::Connections).charge(CONNECTION_BYTES));
             let (server, connection) = (server.clone(), stream.info());
-            if !needs_login {
-                connection.confirm();
-            }
             let service =
-                hyper::service::service_fn(move |request| server.clone().respond(connection.clone(), request));
+                hyper::service::service_fn(move |request| server.clone().respond(connection.for_call(), request));
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new())
                 .header_read_timeout(IDLE_TIMEOUT)
@@ -123,7 +136,13 @@ impl Server {
         let accepted = request.headers().get(header::ACCEPT).and_then(|value| value.to_str().ok());
         let accepts_own_type =
             accepted.is_none_or(|types| types.contains("schemaregistry") || !types.contains("application/json"));
-        let response = response::of(self.reply(&connection, request).await, accepts_own_type);
+        let reply = self.clone().reply(&connection, request).await.map(|mut body| {
+            body.shrink_to_fit();
+            let held =
+                (body.len() > SMALL_BYTES_MAX).then(|| self.responses.hold_for_peer(body.len(), connection.closer()));
+            Bytes::from_owner(LeasedBytes(body, held))
+        });
+        let response = response::of(reply, accepts_own_type);
         let class = [200, 400, 500].iter().rposition(|first| response.status().as_u16() >= *first);
         counts::REQUESTS[class.unwrap_or(0)].fetch_add(1, Ordering::Relaxed);
         Ok(response)
@@ -163,6 +182,10 @@ impl Server {
             self.audit.iter().for_each(|log| {
                 Audited { identity: &identity, from, route: &route, target }.write(log, &reply, made.clone())
             });
+            let is_large = reply.as_ref().is_ok_and(|body| body.len() > SMALL_BYTES_MAX);
+            if is_large && made.is_none() && self.responses.is_full_beside(0) {
+                return Err(Failure::new(503, pool(Share::Responses).refuse().to_string()));
+            }
             reply
         };
         // A change runs to its end in a task, so that a caller cannot avoid the audit log by hanging up.
@@ -173,7 +196,7 @@ impl Server {
     }
 
     /// Also returns the body's share of the memory for all bodies.
-    async fn read_body(&self, body: Incoming) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Failure> {
+    async fn read_body(&self, mut body: Incoming) -> Result<(Bytes, Option<PortionLease>), Failure> {
         if body.is_end_stream() {
             return Ok((Bytes::new(), None));
         }
@@ -183,22 +206,31 @@ impl Server {
         let stated = body
             .size_hint()
             .exact()
-            .map_or(Ok(BODY_BYTES_MAX), u32::try_from)
+            .map_or(Ok(BODY_BYTES_MAX), usize::try_from)
             .ok()
             .filter(|bytes| *bytes <= BODY_BYTES_MAX);
         let reading = async {
             let Some(bytes) = stated else {
                 // A client that is still sending would see a broken connection in place of the error.
-                let mut rest = Limited::new(body, ALL_BODIES_BYTES_MAX);
+                let mut rest = Limited::new(body, DISCARDED_BYTES_MAX);
                 while let Some(Ok(_)) = rest.frame().await {}
                 return Err(too_large());
             };
-            let lease = self.body_bytes.clone().acquire_many_owned(bytes).await.ok();
-            match Limited::new(body, bytes as usize).collect().await {
-                Ok(whole) => Ok((whole.to_bytes(), lease)),
-                Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
-                Err(_) => Err(Failure::new(400, "The body of the request is cut off.")),
+            let (mut whole, mut lease) = (Vec::new(), None);
+            while let Some(frame) = body.frame().await {
+                let frame = frame.map_err(|_| Failure::new(400, "The body of the request is cut off."))?;
+                let data = frame.into_data().unwrap_or_default();
+                if whole.len() + data.len() > bytes {
+                    return Err(too_large());
+                }
+                // Small requests never wait behind large ones, and a client that sends nothing holds nothing.
+                if whole.len() + data.len() > SMALL_BYTES_MAX && lease.is_none() {
+                    lease = Some(self.bodies.lease((bytes * BODY_COPIES).min(BODY_BYTES_MAX)).await);
+                }
+                whole.extend_from_slice(&data);
             }
+            lease.iter_mut().for_each(|lease| lease.resize(whole.len() * BODY_COPIES));
+            Ok((Bytes::from(whole), lease))
         };
         timeout(BODY_TIMEOUT, reading)
             .await

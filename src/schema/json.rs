@@ -33,6 +33,23 @@ impl Json {
         Parser::run(text, true)
     }
 
+    /// Estimates the memory of a text's tree, with the spare capacity of its lists and maps.
+    pub(crate) fn tree_bytes(text: &[u8]) -> usize {
+        let (mut bytes, mut is_in_string, mut rest) = (text.len(), false, text.iter());
+        while let Some(byte) = rest.next() {
+            match byte {
+                b'\\' => _ = rest.next(),
+                b'"' => is_in_string = !is_in_string,
+                _ if is_in_string => {}
+                b'{' => bytes += 288,
+                b'[' => bytes += 128,
+                b',' | b':' => bytes += 56,
+                _ => {}
+            }
+        }
+        bytes
+    }
+
     pub fn get(&self, key: &str) -> Option<&Json> {
         self.as_object()?.get(key)
     }

@@ -14,6 +14,8 @@ use crate::{avro, json_schema, protobuf};
 /// A parsed schema takes about this many times the memory of its texts, and this much at least.
 const MEMORY_PER_TEXT_BYTE: usize = 24;
 const MEMORY_BYTES_MIN: usize = 2_048;
+/// The size of a compiled pattern is known only afterwards. This is that of the largest.
+const PATTERN_BYTES: usize = 8 << 20;
 
 pub struct Schema {
     parsed: Parsed,
@@ -47,6 +49,18 @@ impl Schema {
             }
         };
         Ok(Schema { parsed, text, memory_bytes: MEMORY_BYTES_MIN + text_bytes * MEMORY_PER_TEXT_BYTE + more_bytes })
+    }
+
+    /// Estimates the memory that [`Schema::parse`] takes.
+    pub fn parsing_bytes(format: Format, text: &str, imports: &[Import]) -> usize {
+        let texts = || imports.iter().map(|import| import.text.as_str()).chain([text]);
+        let has_patterns = format == Format::Json && texts().any(|text| text.contains("\"pattern"));
+        texts().map(str::len).sum::<usize>() * MEMORY_PER_TEXT_BYTE + if has_patterns { PATTERN_BYTES } else { 0 }
+    }
+
+    /// Estimates the memory that reading a value takes. Only JSON is read into a tree.
+    pub fn value_bytes(&self, payload: Payload<'_>) -> usize {
+        if self.format() == Format::Json { Json::tree_bytes(payload.bytes) } else { 0 }
     }
 
     /// Makes the checks that only a new schema must pass, such as those of Avro's names and defaults.

@@ -2,6 +2,7 @@
 
 use super::thinning::{HOUR_MS, thin};
 use highwater_admin_context::views::groups::lag_fields;
+use highwater_budget::{Lease, Share, pool};
 use highwater_group::lag::Lags;
 use highwater_proto::admin::{GroupSummary, GroupTrend, LagSample, ListLagsRequest};
 use std::cmp::Reverse;
@@ -10,6 +11,8 @@ use std::sync::Arc;
 
 /// The groups with a trend on one coordinator: those with the largest lag. Each has at most 300 points.
 const GROUPS_MAX: usize = 2_000;
+/// The memory of a full trend. All trends take at most a quarter of the admin port's.
+const TREND_BYTES: usize = 512 * size_of::<Point>();
 /// The time between two points that are older than a few minutes.
 const SLOT_MS: i64 = 30_000;
 /// The time over which growth and consumption are computed.
@@ -21,6 +24,7 @@ const DEFAULT_LIMIT: u32 = 50;
 #[derive(Default)]
 pub(crate) struct LagTrends {
     by_group: BTreeMap<Arc<str>, Trend>,
+    memory: Option<Lease>,
 }
 
 #[derive(Default)]
@@ -41,7 +45,10 @@ impl LagTrends {
     /// Adds a point for each measured group, and forgets the other groups.
     pub(crate) fn record(&mut self, lags: &Lags, now_ms: i64) {
         let mut former = std::mem::take(&mut self.by_group);
-        for (group, total) in lags.furthest_groups(GROUPS_MAX, now_ms).0 {
+        let bytes = former.values().map(|trend| trend.points.capacity() * size_of::<Point>()).sum();
+        self.memory.get_or_insert_with(|| pool(Share::Admin).charge(0)).resize(bytes);
+        let groups_max = GROUPS_MAX.min(pool(Share::Admin).capacity() / 4 / TREND_BYTES);
+        for (group, total) in lags.furthest_groups(groups_max, now_ms).0 {
             let mut trend = former.remove(group).unwrap_or_default();
             let offsets = lags.of(group).iter().map(|lag| lag.committed.0).filter(|offset| *offset >= 0);
             let commits = offsets.fold((0, 0i64), |(count, sum), offset| (count + 1, sum.saturating_add(offset)));

@@ -1,1 +1,3 @@
 //! A node keeps within its memory and its descriptors, also when it is old and crowded.
+
+mod features;

@@ -8,7 +8,8 @@ use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_platform::clock;
 use highwater_records::batch::{self, BatchAt, BatchHeader};
 use highwater_records::error::RecordError;
-use highwater_records::record::{Record, Records};
+use highwater_records::leased;
+use highwater_records::record::Record;
 use highwater_replica::error::PartitionError;
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
@@ -156,7 +157,7 @@ impl Scan<'_> {
         if stored != computed {
             return Err(RecordError::BadCrc { stored, computed });
         }
-        let records = Records::open(batch, BATCH_BYTES_MAX)?;
+        let (records, _memory) = leased::open(batch, BATCH_BYTES_MAX)?;
         // A batch may hold millions of records. One more than a page of them is enough to find where to stop.
         let mut found: VecDeque<Record<'_>> = VecDeque::new();
         for record in &records {

@@ -8,6 +8,7 @@ use super::send;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::{CallTerms, FORWARDED, join_each};
 use highwater_admin_context::parts::AdminParts;
+use highwater_budget::{Lease, Share, pool};
 use highwater_group::topic::is_internal;
 use highwater_ids::*;
 use highwater_metadata::image::topics::Topic;
@@ -25,6 +26,8 @@ use tonic::{Request, Response, Status};
 
 /// The most calls under way on one node. Each holds a page from every leader.
 const CALLS_MAX: usize = 32;
+const CALLS_MIN: usize = 4;
+const CALL_BYTES: usize = 2 << 20;
 /// How long a page waits for one leader, which may have to wait for a thread and for its disk.
 const LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The most calls for a whole record on one node, and their wait for the leader.
@@ -103,14 +106,15 @@ impl RecordsService {
             parts,
             topic_rules: TopicRules::default(),
             workers: Workers::default(),
-            calls: Semaphore::new(CALLS_MAX),
-            whole_calls: Semaphore::new(WHOLE_CALLS_MAX),
+            calls: Semaphore::new(calls_max()),
+            whole_calls: Semaphore::new(WHOLE_CALLS_MAX.min(calls_max() / 2)),
         }
     }
 
-    fn admit(&self) -> Result<SemaphorePermit<'_>, Status> {
-        let busy = |_| Status::resource_exhausted(format!("{CALLS_MAX} calls for records are under way; try again"));
-        self.calls.try_acquire().map_err(busy)
+    fn admit(&self) -> Result<(SemaphorePermit<'_>, Lease), Status> {
+        let busy =
+            |_| Status::resource_exhausted(format!("{} calls for records are under way; try again", calls_max()));
+        Ok((self.calls.try_acquire().map_err(busy)?, pool(Share::Admin).charge(CALL_BYTES)))
     }
 
     fn partitions_by_leader(
@@ -155,6 +159,10 @@ impl RecordsService {
         let listed = self.parts.nodes.call(leader, rpc::records::LIST, request, terms).await;
         Ok(Page::of_response(query, listed.map_err(|error| leaders::failure(&error, &silence))?))
     }
+}
+
+fn calls_max() -> usize {
+    (pool(Share::Admin).capacity() / 2 / CALL_BYTES).clamp(CALLS_MIN, CALLS_MAX)
 }
 
 fn leader_of(topic: &Topic, partition: i32) -> Result<Option<BrokerId>, Status> {

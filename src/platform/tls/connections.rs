@@ -1,12 +1,14 @@
 //! Bounds the connections of an HTTP port.
 //!
 //! A connection is pending until a call on it shows credentials. Pending connections have a deadline, and a new one
-//! displaces the oldest. So idle connections without credentials cannot lock others out.
+//! displaces the oldest. So idle connections without credentials cannot lock others out. On a full port a new
+//! connection replaces an idle one, so a client that leaks connections cannot either.
 
 use super::stream::Peer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -22,11 +24,19 @@ const PENDING_MAX: usize = 256;
 const PENDING_PER_ADDRESS_MAX: usize = 64;
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
+#[derive(Clone, Copy)]
+pub struct ConnectionLimits {
+    pub open_max: usize,
+    /// Whether new connections are pending.
+    pub needs_credentials: bool,
+    /// Whether a full port refuses a new connection, instead of closing an old one.
+    pub refuses: bool,
+}
+
 /// The connections of one port. Cheap to clone.
 #[derive(Clone)]
 pub struct Connections {
-    /// `None` bounds nothing.
-    open_max: Option<usize>,
+    limits: ConnectionLimits,
     pending_max: usize,
     pending_timeout: Duration,
     table: Arc<Mutex<Table>>,
@@ -34,49 +44,86 @@ pub struct Connections {
 
 #[derive(Default)]
 struct Table {
-    last_id: u64,
-    open: usize,
-    /// A message confirms the connection. Dropping the sender closes it.
-    pending: BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>,
+    /// Rises with each connection and each call.
+    last_event: u64,
+    open: BTreeMap<u64, OpenConnection>,
+    pending: BTreeMap<u64, IpAddr>,
+}
+
+struct OpenConnection {
+    address: IpAddr,
+    last_event: u64,
+    /// Each call under way has a clone.
+    calls: Arc<()>,
+    /// Dropping this closes the connection.
+    _stays: oneshot::Sender<()>,
 }
 
 impl Connections {
-    pub fn new(open_max: Option<usize>) -> Connections {
-        Connections { open_max, pending_max: PENDING_MAX, pending_timeout: PENDING_TIMEOUT, table: Arc::default() }
+    pub fn new(limits: ConnectionLimits) -> Connections {
+        Connections { limits, pending_max: PENDING_MAX, pending_timeout: PENDING_TIMEOUT, table: Arc::default() }
     }
 
     /// Bounds only the pending connections, and lets them stay until they are displaced.
     pub fn with_pending_max(pending_max: usize) -> Connections {
-        Connections { pending_max, pending_timeout: Duration::MAX, ..Connections::new(Some(usize::MAX)) }
+        let limits = ConnectionLimits { open_max: usize::MAX, needs_credentials: true, refuses: false };
+        Connections { pending_max, pending_timeout: Duration::MAX, ..Connections::new(limits) }
     }
 
     pub fn open(&self) -> usize {
-        self.table.lock().open
+        self.table.lock().open.len()
     }
 
     pub fn admit<S>(&self, peer: Peer, stream: S) -> io::Result<BoundedStream<S>> {
-        let mut table = self.table.lock();
-        table.last_id += 1;
-        let id = table.last_id;
-        let mut state = State::Confirmed;
-        if let Some(open_max) = self.open_max {
-            if table.open >= open_max {
-                return Err(io::Error::other("the port has too many connections"));
-            }
-            let address = peer.address.ip();
-            let mut same_address = table.pending.iter().rev().filter(|(_, (other, _))| *other == address);
-            if let Some((&oldest, _)) = same_address.nth(PENDING_PER_ADDRESS_MAX - 1) {
-                table.pending.remove(&oldest);
-            } else if table.pending.len() >= self.pending_max {
-                table.pending.pop_first();
-            }
-            let (confirm, confirmed) = oneshot::channel();
-            table.pending.insert(id, (address, confirm));
-            let outcome = tokio::time::timeout(self.pending_timeout, confirmed);
-            state = State::Pending(outcome.map(|outcome| matches!(outcome, Ok(Ok(())))).boxed());
+        let (mut table, address) = (self.table.lock(), peer.address.ip());
+        let is_full = table.open.len() >= self.limits.open_max;
+        if is_full && self.limits.refuses {
+            return Err(io::Error::other("the port has too many connections"));
         }
-        table.open += 1;
-        Ok(BoundedStream { stream, state, info: ConnectionInfo { peer, id, table: self.table.clone() } })
+        let same_address =
+            table.pending.iter().rev().filter(|(_, other)| **other == address).nth(PENDING_PER_ADDRESS_MAX - 1);
+        let oldest = table.pending.first_key_value().filter(|_| table.pending.len() >= self.pending_max);
+        let displaced = same_address.or(oldest).map(|(id, _)| *id);
+        if let Some(id) = displaced.or_else(|| is_full.then(|| table.least_needed()).flatten()) {
+            table.close(id);
+        }
+        table.last_event += 1;
+        let (id, (stays, mut closed), shared) = (table.last_event, oneshot::channel(), self.table.clone());
+        table.open.insert(id, OpenConnection { address, last_event: id, calls: Arc::default(), _stays: stays });
+        if self.limits.needs_credentials {
+            table.pending.insert(id, address);
+        }
+        let pending_timeout = self.pending_timeout;
+        let end = async move {
+            let is_open = tokio::time::timeout(pending_timeout, &mut closed).await.is_err();
+            if is_open && !shared.lock().pending.contains_key(&id) {
+                let _dropped = closed.await;
+            }
+        };
+        let info = ConnectionInfo { peer, id, table: self.table.clone(), _call: None };
+        Ok(BoundedStream { stream, end: Some(end.boxed()), info, _memory: Box::new(()) })
+    }
+}
+
+impl Table {
+    /// Chooses a connection of the address that has most, an idle one if possible. Pending connections go first, but a
+    /// few are spared, because every new caller begins as one.
+    fn least_needed(&self) -> Option<u64> {
+        let only_pending = self.pending.len() > self.open.len() / 8;
+        let candidates = || self.open.iter().filter(|(id, _)| !only_pending || self.pending.contains_key(*id));
+        let mut counts = BTreeMap::<IpAddr, usize>::new();
+        candidates().for_each(|(_, one)| *counts.entry(one.address).or_default() += 1);
+        // The newest connections have had no time for a call yet.
+        let newest = self.open.keys().nth_back(self.open.len() / 8)?;
+        let rank = |(id, one): &(&u64, &OpenConnection)| {
+            (Reverse(counts[&one.address]), *id > newest, Arc::strong_count(&one.calls) > 1, one.last_event)
+        };
+        candidates().min_by_key(rank).map(|(id, _)| *id)
+    }
+
+    fn close(&mut self, id: u64) {
+        self.open.remove(&id);
+        self.pending.remove(&id);
     }
 }
 
@@ -86,46 +133,59 @@ pub struct ConnectionInfo {
     pub peer: Peer,
     id: u64,
     table: Arc<Mutex<Table>>,
+    _call: Option<Arc<()>>,
 }
 
 impl ConnectionInfo {
     /// Lets the connection stay, because its caller is known.
     pub fn confirm(&self) {
-        if let Some((_, confirm)) = self.table.lock().pending.remove(&self.id) {
-            let _ = confirm.send(());
-        }
+        self.table.lock().pending.remove(&self.id);
     }
-}
 
-enum State {
-    /// Resolves to whether the connection may stay.
-    Pending(BoxFuture<'static, bool>),
-    Confirmed,
-    Closed,
+    /// Notes a call. The connection is busy as long as the result lives.
+    pub fn for_call(&self) -> ConnectionInfo {
+        let Table { last_event, open, .. } = &mut *self.table.lock();
+        *last_event += 1;
+        let call = open.get_mut(&self.id).map(|own| {
+            own.last_event = *last_event;
+            own.calls.clone()
+        });
+        ConnectionInfo { _call: call, ..self.clone() }
+    }
+
+    /// Returns a function that closes the connection.
+    pub fn closer(&self) -> impl FnOnce() + Send + use<> {
+        let (table, id) = (self.table.clone(), self.id);
+        move || table.lock().close(id)
+    }
 }
 
 /// A stream whose reads and writes fail once it has lost its place.
 pub struct BoundedStream<S> {
     stream: S,
-    state: State,
+    /// Resolves when the connection loses its place. `None` afterwards.
+    end: Option<BoxFuture<'static, ()>>,
     info: ConnectionInfo,
+    _memory: Box<dyn Send>,
 }
 
 impl<S: Unpin> BoundedStream<S> {
     fn usable(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut S>> {
-        if let State::Pending(outcome) = &mut self.state
-            && let Poll::Ready(may_stay) = outcome.poll_unpin(context)
-        {
-            self.state = if may_stay { State::Confirmed } else { State::Closed };
-        }
-        match self.state {
-            State::Closed => Err(io::Error::new(io::ErrorKind::TimedOut, "the caller showed no credentials")),
-            State::Pending(_) | State::Confirmed => Ok(Pin::new(&mut self.stream)),
+        self.end.take_if(|end| end.poll_unpin(context).is_ready());
+        match self.end {
+            None => Err(io::Error::new(io::ErrorKind::TimedOut, "the connection has lost its place")),
+            Some(_) => Ok(Pin::new(&mut self.stream)),
         }
     }
 }
 
 impl<S> BoundedStream<S> {
+    /// Keeps the lease of the connection's memory until it is closed.
+    pub fn holding(mut self, memory: impl Send + 'static) -> Self {
+        self._memory = Box::new(memory);
+        self
+    }
+
     pub fn info(&self) -> ConnectionInfo {
         self.info.clone()
     }
@@ -133,9 +193,7 @@ impl<S> BoundedStream<S> {
 
 impl<S> Drop for BoundedStream<S> {
     fn drop(&mut self) {
-        let mut table = self.info.table.lock();
-        table.open -= 1;
-        table.pending.remove(&self.info.id);
+        self.info.table.lock().close(self.info.id);
     }
 }
 
@@ -158,6 +216,19 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BoundedStream<S> {
         self.get_mut().usable(context)?.poll_write(context, bytes)
     }
 
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().usable(context)?.poll_write_vectored(context, slices)
+    }
+
+    /// Otherwise hyper copies each response into a buffer that the connection keeps.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.get_mut().usable(context)?.poll_flush(context)
     }
@@ -171,12 +242,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for BoundedStream<S> {
 mod tests {
     use super::*;
 
-    const CONNECTIONS_MAX: usize = 1_024;
     use tokio::io::{AsyncWriteExt, sink};
 
     #[tokio::test]
     async fn new_connections_displace_pending_ones_of_their_own_address_first_and_never_confirmed_ones() {
-        let connections = Connections::new(Some(CONNECTIONS_MAX));
+        let connections =
+            Connections::new(ConnectionLimits { open_max: 1_024, needs_credentials: true, refuses: false });
         let open = |host: u8| {
             let peer = Peer { address: ([127, 0, 0, host], 1).into(), certificates: Arc::default() };
             connections.admit(peer, sink()).unwrap()
@@ -190,5 +261,20 @@ mod tests {
         assert!(elsewhere.write_all(b"x").await.is_err());
         assert!(confirmed.write_all(b"x").await.is_ok());
         assert_eq!(connections.table.lock().pending.len(), PENDING_MAX);
+    }
+
+    #[tokio::test]
+    async fn a_leaking_client_loses_only_its_own_idle_connections() {
+        let connections = Connections::new(ConnectionLimits { open_max: 16, needs_credentials: false, refuses: false });
+        let open = |host: u8| {
+            let peer = Peer { address: ([127, 0, 0, host], 1).into(), certificates: Arc::default() };
+            connections.admit(peer, sink()).unwrap()
+        };
+        let (mut elsewhere, mut busy) = (open(2), open(1));
+        let _call = busy.info.for_call();
+        let mut leaked: Vec<_> = (0..100).map(|_| open(1)).collect();
+        assert_eq!(connections.open(), 16);
+        assert!(leaked[0].write_all(b"x").await.is_err());
+        assert!(elsewhere.write_all(b"x").await.is_ok() && busy.write_all(b"x").await.is_ok());
     }
 }

@@ -121,6 +121,8 @@ struct Port {
 impl Port {
     async fn next(&mut self) -> Stream {
         loop {
+            // The connection that the last one has replaced gets the time to free its descriptor.
+            tokio::task::yield_now().await;
             // The acceptor bounds only the handshakes that have begun. Those that wait for the thread count here.
             let has_room = self.handshakes.len() < 2 * self.acceptor.handshakes_max();
             let accepted = tokio::select! {
