@@ -9,6 +9,8 @@ use std::path::Path;
 const RUNNING: &str = "running";
 /// Has one time on each line.
 const FILE: &str = "crashes";
+/// Exists while the node's memory is nearly used up.
+const MEMORY_LOW: &str = "memory-low";
 const KEPT_MAX: usize = 100;
 
 /// Returns the recent crashes in milliseconds since 1970, with one for now if the last run did not end orderly.
@@ -29,4 +31,18 @@ pub(crate) fn note_start(data_dir: &Path) -> Vec<i64> {
 
 pub(crate) fn note_stop(data_dir: &Path) {
     let _ = disk::remove_file(&data_dir.join(RUNNING));
+}
+
+pub(crate) fn note_memory(data_dir: &Path, is_near_limit: bool) {
+    let path = data_dir.join(MEMORY_LOW);
+    let _ = if is_near_limit { disk::File::open_or_create(&path).map(drop) } else { disk::remove_file(&path) };
+}
+
+/// Tells whether the last run crashed near its limit of memory. To be called once, before [`note_start`].
+pub(crate) fn take_memory_hint(data_dir: &Path) -> bool {
+    let was_near_limit = disk::exists(&data_dir.join(MEMORY_LOW));
+    if was_near_limit {
+        note_memory(data_dir, false);
+    }
+    was_near_limit && disk::exists(&data_dir.join(RUNNING))
 }

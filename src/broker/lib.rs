@@ -13,6 +13,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
+mod allocator;
 mod client_ports;
 mod crashes;
 mod declared_topics;

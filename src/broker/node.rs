@@ -38,7 +38,7 @@ pub fn run(
 
 async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'_, ()>) -> Result<Ended, BrokerError> {
     memory::set_limits(&config);
-    let config = Arc::new(config);
+    let (data_dir, config) = (config.data_dir.clone(), Arc::new(config));
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
     folder.finish_dissolving(config.log_folders())?;
     let mut parts = StartedParts::new(config, folder, health)?;
@@ -53,7 +53,7 @@ async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'
             () = &mut stop => Ok(None),
             ending = once_set(ending) => Ok(Some(ending)),
             why = once_set(fatal) => Err(BrokerError::QuorumFailed(why)),
-            never = memory::govern() => match never {},
+            never = memory::govern(data_dir) => match never {},
             result = serving => result.map(|()| None),
         }
     };

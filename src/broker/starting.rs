@@ -338,6 +338,7 @@ impl StartedParts {
         quorum: &Quorum,
         controller: Arc<dyn ControllerChannel>,
     ) -> Result<(LocalPartitions, FolderSet), BrokerError> {
+        let lacked_memory = super::crashes::take_memory_hint(self.folder.path());
         let crashes_ms = super::crashes::note_start(self.folder.path());
         self.folder.begin_use()?;
         let image = quorum.image();
@@ -370,7 +371,9 @@ impl StartedParts {
             config: ReplicaConfig::of(&self.config.kafka, self.tls.node_connector(), self.bucket.clone()),
             node: self.config.clone(),
         });
-        local_partitions.canary().update(|report| report.crashes_ms = crashes_ms);
+        local_partitions
+            .canary()
+            .update(|report| (report.crashes_ms, report.lacked_memory) = (crashes_ms, lacked_memory));
         self.replicas.set(local_partitions.clone());
         self.local_partitions = Some(local_partitions.clone());
         self.log_folders = Some(folders.clone());

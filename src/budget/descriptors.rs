@@ -1,6 +1,6 @@
 //! Divides the process's limit on open files, which counts sockets too.
 
-use highwater_platform::process;
+use highwater_platform::{process, simulated};
 
 /// The most files that logs keep open, however high the limit is.
 pub const LOG_FILES_MAX: usize = 6_144;
@@ -21,7 +21,13 @@ pub struct DescriptorShares {
 impl DescriptorShares {
     pub fn of_node() -> DescriptorShares {
         let limit = process::open_files_limit().and_then(|limit| usize::try_from(limit).ok());
-        DescriptorShares::of(limit.unwrap_or(usize::MAX))
+        let shares = DescriptorShares::of(limit.unwrap_or(usize::MAX));
+        // Simulated sockets take no descriptors, and the simulator's limit is tiny so that logs reach it.
+        if simulated::is_running() {
+            DescriptorShares { logs: shares.logs, ..DescriptorShares::of(usize::MAX) }
+        } else {
+            shares
+        }
     }
 
     fn of(limit: usize) -> DescriptorShares {

@@ -5,26 +5,31 @@ use super::pool::Pool;
 use super::share::Share;
 use highwater_platform::memory::{LimitSource, MemoryLimit};
 use highwater_platform::per_process;
-use parking_lot::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 /// The limit of a process that is no node, such as a command or a unit test.
 const UNSET: MemoryLimit = MemoryLimit { bytes: 16 << 30, source: LimitSource::Machine };
 const UNUSED: ByShare = [0; Share::ALL.len()];
+/// About the bytes that TLS and the kernel hold for a stalled connection.
+const STALLED_CLIENT_BYTES: usize = 128 << 10;
 
 per_process! {
     static BUDGET: OnceLock<NodeBudget> = OnceLock::new();
 }
 
 struct NodeBudget {
-    limit: Mutex<MemoryLimit>,
+    limit: OnceLock<MemoryLimit>,
+    /// How many more clients must lose their connection before the next measurement.
+    clients_to_shed: AtomicUsize,
     pools: [Arc<Pool>; Share::ALL.len()],
 }
 
 fn budget() -> &'static NodeBudget {
     BUDGET.get_or_init(|| {
         let limits = plan::limits(UNSET.bytes, &UNUSED, 0);
-        NodeBudget { limit: Mutex::new(UNSET), pools: Share::ALL.map(|share| Pool::new(share, limits[share as usize])) }
+        let pools = Share::ALL.map(|share| Pool::new(share, limits[share as usize]));
+        NodeBudget { limit: OnceLock::new(), clients_to_shed: AtomicUsize::new(0), pools }
     })
 }
 
@@ -35,12 +40,12 @@ pub fn pool(share: Share) -> &'static Arc<Pool> {
 
 /// Returns the limit of the whole node.
 pub fn limit() -> MemoryLimit {
-    *budget().limit.lock()
+    budget().limit.get().copied().unwrap_or(UNSET)
 }
 
-/// Sets the limit of the whole node. A node calls this before it starts any part.
+/// Sets the limit of the whole node. A node calls this once, before it starts any part.
 pub fn set_limit(limit: MemoryLimit) {
-    *budget().limit.lock() = limit;
+    budget().limit.get_or_init(|| limit);
     divide(0);
 }
 
@@ -48,7 +53,14 @@ pub fn set_limit(limit: MemoryLimit) {
 pub fn divide(measured_bytes: usize) {
     let (node_limit, used) = (limit().bytes, Share::ALL.map(|share| pool(share).used()));
     let (capacities, limits) = (plan::limits(node_limit, &UNUSED, 0), plan::limits(node_limit, &used, measured_bytes));
+    let excess = measured_bytes.saturating_sub(node_limit / 100 * plan::SHEDDING_PERCENT);
+    budget().clients_to_shed.store(excess / STALLED_CLIENT_BYTES, Relaxed);
     for share in Share::ALL {
         pool(share).follow(capacities[share as usize], limits[share as usize]);
     }
+}
+
+/// Tells a stalled connection whether it must close. This is the last resort of a node that is near its limit.
+pub fn must_shed_client() -> bool {
+    budget().clients_to_shed.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok()
 }

@@ -14,6 +14,8 @@ use super::share::{Share, ShareKind};
 const PROGRAM_BYTES: usize = 32 << 20;
 /// The part of the budget that all tables together may take.
 const TABLES_PERCENT: usize = 52;
+/// Above this part of its limit, a node closes stalled connections.
+pub(crate) const SHEDDING_PERCENT: usize = 80;
 /// Other shares cannot take this fraction of a share from it.
 const GUARANTEED_FRACTION: usize = 6;
 

@@ -94,8 +94,8 @@ impl Pool {
         self.lease_between(bytes, bytes).await
     }
 
-    /// Waits in turn until `least` bytes are free, and takes up to `most`. An empty pool grants any `least`, so that
-    /// one large piece of work can run alone. The caller must hold no other lease of this pool while it waits.
+    /// Waits in turn until `least` bytes are free, and takes up to `most`. A pool that is three quarters free grants
+    /// any `least`, so that one large piece of work can run at a time. The caller must hold no other lease of the pool.
     pub async fn lease_between(self: &Arc<Self>, least: usize, most: usize) -> Lease {
         let take = || self.take(least, most, true).map(|bytes| Lease { pool: self.clone(), bytes });
         if self.waiting() == 0
@@ -206,7 +206,7 @@ impl Pool {
         let grown = |used: usize| {
             let free = limit.saturating_sub(used);
             taken = most.min(free).max(least);
-            (least <= free || may_exceed_alone && used == 0).then(|| used + taken)
+            (least <= free || may_exceed_alone && used <= limit / 4).then(|| used + taken)
         };
         self.used.fetch_update(SeqCst, SeqCst, grown).ok().map(|_| taken)
     }

@@ -66,17 +66,18 @@ shares! {
     Transactions: Table, 8, ANY, "transactions", "transactional ids";
     Queues: Table, 10, ANY, "queues", "the state of share groups and schedules";
 
-    Requests: Buffer, 18, 512, "requests", "requests of clients";
-    Responses: Buffer, 20, 512, "responses", "responses to clients";
-    Decoding: Buffer, 12, 1024, "decoding", "decompressed records";
+    Requests: Buffer, 14, 512, "requests", "records that producers send";
+    Handlers: Buffer, 14, 1024, "handlers", "other requests of clients";
+    Responses: Buffer, 14, 512, "responses", "records on their way to consumers";
+    Decoding: Buffer, 10, 1024, "decoding", "decompressed records";
     Compaction: Buffer, 7, 256, "compaction", "compaction";
     TierUploads: Buffer, 7, 512, "tier-uploads", "uploads to the bucket";
     Mirroring: Buffer, 4, 256, "mirroring", "links to other clusters";
 
-    LogCache: Cache, 10, 512, "log-cache", "the newest records of logs";
+    LogCache: Cache, 9, 512, "log-cache", "the newest records of logs";
     TierCache: Cache, 10, 128, "tier-cache", "reads from the bucket";
     QueueCache: Cache, 4, 280, "queue-cache", "records that share groups and schedules read ahead";
     SchemaCache: Cache, 3, 64, "schema-cache", "parsed schemas";
-    FetchSessions: Cache, 4, 256, "fetch-sessions", "fetch sessions";
+    FetchSessions: Cache, 3, 512, "fetch-sessions", "fetch sessions";
     ClientMetrics: Cache, 1, 64, "client-metrics", "metrics that clients push";
 }

@@ -24,7 +24,8 @@ configs! {
     DELETE_TOPIC_ENABLE: bool = define("delete.topic.enable", "true", BOOLEAN);
     /// Partitions of a topic that asks for the default.
     NUM_PARTITIONS: i32 = define("num.partitions", "1", POSITIVE);
-    /// Threads that serve clients and followers; 0 means one for each core, at most 16. Lower it on shared cores.
+    /// Threads that serve clients and followers; 0 means one for each core and each 64 MiB of memory, at most 16.
+    /// Lower it on shared cores.
     DATA_THREADS: usize = define("highwater.data.threads", "0", int(0, 64));
     /// How long a broker that is cut off from most nodes closes its client listeners; 0 means that it never does.
     ISOLATED_CLOSE: Duration = define("highwater.isolated.close.ms", "10000", int(0, I32));

@@ -37,6 +37,9 @@ configs! {
     QUOTA_WINDOW_NUM: u64 = define("quota.window.num", "11", POSITIVE);
     /// Length of a window of client quotas.
     QUOTA_WINDOW_SECONDS: u64 = define("quota.window.size.seconds", "1", POSITIVE);
-    /// The largest request accepted.
+    /// The kernel's receive buffer for each client, on a node with less than 4 GiB of memory. With -1, and on larger
+    /// nodes, the kernel chooses.
+    SOCKET_RECEIVE_BUFFER_BYTES: Option<usize> = define("socket.receive.buffer.bytes", "102400", INT);
+    /// The largest request accepted. Unless this is set, it is at most a sixteenth of the node's memory.
     SOCKET_REQUEST_MAX_BYTES: usize = define("socket.request.max.bytes", "104857600", int(1_024, I32));
 }

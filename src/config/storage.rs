@@ -62,7 +62,7 @@ configs! {
     LOG_DIR_MOVE_RATE: i64 = define("replica.alter.log.dirs.io.max.bytes.per.second", UNLIMITED, at_least(1)).dynamic();
     /// Bytes a follower fetches per partition.
     REPLICA_FETCH_MAX_BYTES: usize = define("replica.fetch.max.bytes", "1048576", int(1_024, I32));
-    /// Bytes a follower fetches at a time.
+    /// Bytes a follower fetches at a time. Unless this is set, a small node fetches less.
     REPLICA_FETCH_RESPONSE_MAX_BYTES: usize = define("replica.fetch.response.max.bytes", "10485760", int(1_024, I32));
     /// How long a follower's fetch may park.
     REPLICA_FETCH_WAIT_MAX: Duration = define("replica.fetch.wait.max.ms", "500", POSITIVE);

@@ -97,7 +97,6 @@ pub(super) const FAMILIES: &[Family] = &[
             ("socket.connection.setup.timeout.max.ms", "30000", LONG),
             ("socket.connection.setup.timeout.ms", "10000", LONG),
             ("socket.listen.backlog.size", "50", INT),
-            ("socket.receive.buffer.bytes", "102400", INT),
             ("socket.send.buffer.bytes", "102400", INT),
         ],
     },

@@ -1,7 +1,7 @@
 //! One connection: requests in, replies out, in order.
 //!
 //! ```text
-//! frames ─→ start ─→ a produce appends, before the next frame is looked at ─→ in flight ─→ outbox ─→ socket
+//! intake ─→ start ─→ a produce appends, before the next frame is looked at ─→ in flight ─→ sender ─→ socket
 //! ```
 //!
 //! Produce requests overlap: while one waits for its replicas, the next is appended. Any other request starts only
@@ -10,12 +10,13 @@
 //!
 //! A connection whose client has exceeded a quota is muted: it writes its replies, but begins no request.
 
-use super::budget::{Budget, Lease};
+use self::intake::{Intake, Request};
+use self::sender::Sender;
 use super::context::RequestContext;
 use super::dispatch;
 use super::login;
+use super::memory::{COVERED_BYTES, Pools, has_slack};
 use super::outcome::{CloseReason, Outcome, Started};
-use super::reply::Outbox;
 use super::throttle;
 use super::throttle_state::ThrottleState;
 use super::timers::RequestTimers;
@@ -23,40 +24,53 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
+use highwater_budget::{Lease, Share, pool};
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
+use highwater_quota::places::Activity;
 use highwater_wire::apis;
-use highwater_wire::codec::{self, Header};
-use highwater_wire::frame::{FrameError, FrameLimits, FrameReader};
+use highwater_wire::codec::Header;
+use highwater_wire::frame::{FrameError, FrameHead, FrameLimits, FrameReader};
 use std::future::Future;
-use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+mod intake;
+mod reload;
+mod sender;
+
 /// The most requests that have begun and whose reply is not yet written.
 const IN_FLIGHT_MAX: usize = 64;
+/// The same while more than half of the memory for produces is in use. Idempotent producers send no more anyway.
+const IN_FLIGHT_MIN: usize = 5;
+/// The memory of a small produce that waits for its replicas.
+const APPENDED_BYTES: usize = 1_536;
 /// Bytes of unwritten replies above which no more requests are read, until the peer has read some of them.
 const UNWRITTEN_BYTES_MAX: usize = 1 << 20;
 /// How long a peer may go without reading any of its replies.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);
 /// How long requests in flight may still run once the node stops.
 const STOP_GRACE: Duration = Duration::from_secs(1);
-/// The most slices in one vectored write.
-const SLICES_MAX: usize = 64;
-/// Bytes of unfinished frames that every connection may hold, even when the node's budget is used up.
-const UNREAD_BYTES_FREE: usize = 1 << 20;
+
+/// The facts about a connection that its listener has.
+pub(crate) struct Accepted {
+    pub limits: FrameLimits,
+    /// The memory of the connection itself.
+    pub own_bytes: usize,
+    pub activity: Arc<Activity>,
+}
 
 /// Serves one connection until the peer closes it, something is wrong, or `stop` is true.
 pub(crate) async fn run<R, W>(
     mut reader: R,
     mut writer: W,
     mut context: RequestContext,
-    limits: FrameLimits,
+    Accepted { limits, own_bytes, activity }: Accepted,
     stop: watch::Receiver<bool>,
 ) -> Result<(), CloseReason>
 where
@@ -66,22 +80,26 @@ where
     let Some(session) = login::first::run(&mut reader, &mut writer, &mut context, stop.clone()).await? else {
         return Ok(());
     };
-    let node = &context.services.state;
-    let budget = |of_clients| Arc::clone(if context.is_replica_listener { &node.replica_bytes } else { of_clients });
-    let (reader, reply_bytes) = (CountedReader::new(reader, budget(&node.request_bytes)), budget(&node.reply_bytes));
-    let charged = context.clone();
+    let (pools, services, charged) = (context.pools().clone(), context.services.clone(), context.clone());
     let start: Starter = Box::new(move |header, body| match session.intercept(&context, header, &body)? {
         Some(started) => Ok(started),
         None => dispatch::start(&context, header, body),
     });
-    let slow_log = charged.services.state.slow_log.clone();
-    charged.traffic.set_principal(&charged.identity.principal.to_string());
-    let timers = RequestTimers::new(charged.traffic.clone(), slow_log, charged.peer, charged.is_replica_listener);
-    let (shares, number) = (charged.services.shares.clone(), charged.connection);
-    let holds_records = Box::new(move || shares.holds_records(number));
-    let shared = Shared { throttle: charged.throttle.clone(), reply_bytes, timers, holds_records };
-    let frames = FrameReader::new(reader, limits);
-    serve(frames, writer, with_quotas(charged, start), shared, WRITE_DEADLINE, stop).await
+    let (slow_log, traffic) = (services.state.slow_log.clone(), charged.traffic.clone());
+    traffic.set_principal(&charged.identity.principal.to_string());
+    let timers = RequestTimers::new(traffic.clone(), slow_log, charged.peer, charged.is_replica_listener);
+    let (shares, number) = (services.shares.clone(), charged.connection);
+    let shared = Shared {
+        throttle: charged.throttle.clone(),
+        pools: pools.clone(),
+        timers,
+        activity,
+        note_memory: Box::new(move |bytes| traffic.set_memory(own_bytes + bytes)),
+        holds_records: Box::new(move || shares.holds_records(number)),
+    };
+    let reload = Box::new(move |run| reload::read_again(services.clone(), run).boxed());
+    let sender = Sender::new(writer, pools, reload, WRITE_DEADLINE);
+    Connection::new(FrameReader::new(reader, limits), sender, with_quotas(charged, start), shared).serve(stop).await
 }
 
 fn with_quotas(context: RequestContext, mut start: Starter) -> Starter {
@@ -94,135 +112,58 @@ type Starter = Box<dyn FnMut(&Header, Bytes) -> Result<Started, CloseReason> + S
 /// The ways in which a connection reports to the rest of the node.
 struct Shared {
     throttle: Arc<ThrottleState>,
-    reply_bytes: Arc<Budget>,
+    pools: Pools,
     timers: RequestTimers,
+    activity: Arc<Activity>,
+    /// Takes the bytes that the connection's requests and responses hold.
+    note_memory: Box<dyn Fn(usize) + Send>,
     /// Whether a member of a share group has locked records through this connection.
     holds_records: Box<dyn Fn() -> bool + Send>,
 }
 
-async fn serve<R, W>(
-    frames: FrameReader<CountedReader<R>>,
-    mut writer: W,
+/// Invariants: `serial` counts the requests in flight that are not Produce; there is at most one. No frame begins
+/// while a request is appending, or while the connection is muted or ending.
+struct Connection<R, W> {
+    intake: Intake<R>,
+    sender: Sender<W>,
     start: Starter,
-    Shared { throttle, reply_bytes, timers, holds_records }: Shared,
-    unread_max: Duration,
-    mut stop: watch::Receiver<bool>,
-) -> Result<(), CloseReason>
-where
-    R: AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
-    let mut state = Connection {
-        frames,
-        start,
-        in_flight: FuturesOrdered::new(),
-        serial: 0,
-        held_back: None,
-        appending: None,
-        outbox: Outbox::default(),
-        reply_bytes,
-        is_unflushed: false,
-        throttle,
-        muted_until: None,
-        ending: None,
-        timers,
-    };
-    let mut write_deadline = Instant::now() + unread_max;
-    let mut stop_deadline = None;
-    let mut stopping = pin!(stopped(&mut stop));
-    loop {
-        state.advance();
-        if state.is_over() {
-            return state.ending.take().unwrap_or(Ok(()));
-        }
-        let had_bytes = state.has_unsent_bytes();
-        if !had_bytes {
-            write_deadline = Instant::now() + unread_max;
-        }
-        let (may_read, muted_until) = (state.may_read(), state.muted_until);
-        let Connection { frames, in_flight, outbox, appending, is_unflushed, timers, .. } = &mut state;
-        tokio::select! {
-            biased;
-            Some(ended) = in_flight.next(), if !in_flight.is_empty() => state.finish_in_flight(ended),
-            (started, lease) = appended(appending, timers) => state.go_on(apis::PRODUCE, started, lease),
-            written = write_some(&mut writer, outbox, is_unflushed), if had_bytes => {
-                outbox.advance(written.map_err(CloseReason::Write)?);
-                let now = Instant::now();
-                state.timers.written(state.outbox.count(), now.into_std());
-                write_deadline = now + unread_max;
-            }
-            () = wait_until(muted_until) => state.unmute(),
-            frame = frames.next(), if may_read => match frame {
-                Ok(Some(frame)) => state.accept(frame),
-                Ok(None) => {
-                    // The peer has closed the connection, so nobody would read an answer.
-                    return Ok(());
-                }
-                // A job may take longer than connections.max.idle.ms, and its lock would end with the connection.
-                Err(FrameError::Idle(_)) if holds_records() => state.frames.restart_deadlines(),
-                Err(error) => return Err(error.into()),
-            },
-            () = wait_until(had_bytes.then_some(write_deadline)) => return Err(CloseReason::NotReading(unread_max)),
-            () = &mut stopping, if stop_deadline.is_none() => {
-                stop_deadline = Some(Instant::now() + STOP_GRACE);
-                state.end(Ok(()));
-            }
-            () = wait_until(stop_deadline) => return Ok(()),
-        }
-    }
-}
-
-/// Invariants: `serial` counts the requests in flight that are not Produce; there is at most one. No frame is read
-/// while a request is held back or appending, or while the connection is muted or ending.
-struct Connection<R> {
-    frames: FrameReader<CountedReader<R>>,
-    start: Starter,
+    shared: Shared,
     in_flight: FuturesOrdered<InFlight>,
+    /// The sum of the leases in `in_flight`.
+    in_flight_bytes: usize,
     serial: usize,
-    held_back: Option<HeldBack>,
+    /// Since when the next request waits, for earlier ones or for memory.
+    held_back_since: Option<std::time::Instant>,
     /// A produce that waits before its appends. It stands apart from the requests in flight, because those end in
     /// order, and this produce must not wait for the replicas of earlier ones.
-    appending: Option<(BoxFuture<'static, Started>, Lease)>,
-    outbox: Outbox,
-    reply_bytes: Arc<Budget>,
-    /// Whether the writer may hold bytes that the socket has not taken. TLS buffers them.
-    is_unflushed: bool,
-    throttle: Arc<ThrottleState>,
+    appending: Option<(BoxFuture<'static, Started>, RequestMemory)>,
     muted_until: Option<Instant>,
+    /// Whether the connection has ever fetched for a share group.
+    is_of_share_member: bool,
     /// Set once no more requests are taken. The connection closes with this result after the replies before it are
     /// written.
     ending: Option<Result<(), CloseReason>>,
-    timers: RequestTimers,
 }
 
-/// A request that is to begin later.
-struct HeldBack {
-    header: Header,
-    body: Bytes,
-    /// Counts the request's bytes against the node's memory budget.
-    lease: Lease,
-    until: Until,
-}
-
-enum Until {
-    /// Begins when no request other than Produce is in flight.
-    OthersEnd,
-    /// Begins when no request is in flight.
-    AllEnd,
+#[derive(Default)]
+struct RequestMemory {
+    lease: Option<Lease>,
+    /// The part of the lease that the frame takes.
+    frame_bytes: usize,
 }
 
 /// Resolves when the waiting produce has appended. Never resolves if there is none.
 async fn appended(
-    appending: &mut Option<(BoxFuture<'static, Started>, Lease)>,
+    appending: &mut Option<(BoxFuture<'static, Started>, RequestMemory)>,
     timers: &mut RequestTimers,
-) -> (Started, Lease) {
+) -> (Started, RequestMemory) {
     std::future::poll_fn(|cx| {
-        let Some((future, lease)) = appending else { return Poll::Pending };
+        let Some((future, memory)) = appending else { return Poll::Pending };
         timers.resumed(clock::now());
         let started = ready!(future.as_mut().poll(cx));
-        let lease = lease.split(usize::MAX);
+        let memory = std::mem::take(memory);
         *appending = None;
-        Poll::Ready((started, lease))
+        Poll::Ready((started, memory))
     })
     .await
 }
@@ -235,151 +176,244 @@ async fn wait_until(deadline: Option<Instant>) {
     }
 }
 
-impl<R: AsyncRead + Unpin> Connection<R> {
+/// The result of a wait for the peer's bytes.
+enum Arrival {
+    Head,
+    Request(Request),
+    Closed,
+}
+
+async fn arrival<R: AsyncRead + Unpin>(intake: &mut Intake<R>) -> Result<Arrival, CloseReason> {
+    if intake.has_begun() {
+        return intake.finish().await.map(Arrival::Request);
+    }
+    Ok(if intake.frames.read_head().await? { Arrival::Head } else { Arrival::Closed })
+}
+
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
+    fn new(frames: FrameReader<R>, sender: Sender<W>, start: Starter, shared: Shared) -> Self {
+        Connection {
+            intake: Intake::new(frames, shared.pools.clone()),
+            sender,
+            start,
+            shared,
+            in_flight: FuturesOrdered::new(),
+            in_flight_bytes: 0,
+            serial: 0,
+            held_back_since: None,
+            appending: None,
+            muted_until: None,
+            is_of_share_member: false,
+            ending: None,
+        }
+    }
+
+    async fn serve(&mut self, mut stop: watch::Receiver<bool>) -> Result<(), CloseReason> {
+        let mut stop_deadline = None;
+        let mut stopping = pin!(stopped(&mut stop));
+        loop {
+            self.advance();
+            if self.is_over() {
+                return self.ending.take().unwrap_or(Ok(()));
+            }
+            self.report();
+            let reads = self.intake.has_begun() || self.held_back_since.is_none() && self.may_begin();
+            let (writes, muted_until) = (self.sender.has_unsent_bytes(), self.muted_until);
+            let Connection { intake, sender, in_flight, appending, shared, .. } = self;
+            tokio::select! {
+                biased;
+                Some(ended) = in_flight.next(), if !in_flight.is_empty() => self.finish_in_flight(ended),
+                (started, memory) = appended(appending, &mut shared.timers) => self.go_on(apis::PRODUCE, started, memory),
+                now = sender.step(), if writes => {
+                    self.shared.timers.written(self.sender.outbox().count(), now?.into_std());
+                }
+                () = wait_until(muted_until) => self.unmute(),
+                arrived = arrival(intake), if reads => match arrived {
+                    Ok(Arrival::Head) => {}
+                    Ok(Arrival::Request(request)) => self.begin(request),
+                    // Nobody would read a response.
+                    Ok(Arrival::Closed) => return Ok(()),
+                    // A job may take longer than connections.max.idle.ms, and its lock would end with the connection.
+                    Err(CloseReason::Frame(FrameError::Idle(_))) if (self.shared.holds_records)() => {
+                        self.intake.frames.restart_deadlines();
+                    }
+                    Err(malformed @ CloseReason::Codec(_)) => self.end(Err(malformed)),
+                    Err(reason) => return Err(reason),
+                },
+                () = &mut stopping, if stop_deadline.is_none() => {
+                    stop_deadline = Some(Instant::now() + STOP_GRACE);
+                    self.end(Ok(()));
+                }
+                () = wait_until(stop_deadline) => return Ok(()),
+            }
+        }
+    }
+
     /// Does all work that needs no waiting, so that small replies share one write.
     fn advance(&mut self) {
         loop {
             while let Some(Some(ended)) = self.in_flight.next().now_or_never() {
                 self.finish_in_flight(ended);
             }
-            if let Some(wait) = self.throttle.mute.take() {
+            if let Some(wait) = self.shared.throttle.mute.take() {
                 let now = Instant::now();
                 let muted_from = self.muted_until.map_or(now, |until| until.max(now));
-                self.timers.muted((now + wait).saturating_duration_since(muted_from));
+                self.shared.timers.muted((now + wait).saturating_duration_since(muted_from));
                 self.muted_until = self.muted_until.max(Some(now + wait));
             }
-            let is_due = |held: &mut HeldBack| match held.until {
-                Until::OthersEnd => self.serial == 0 && self.muted_until.is_none(),
-                Until::AllEnd => self.in_flight.is_empty() && self.muted_until.is_none(),
-            };
-            if self.ending.is_none()
-                && let Some(HeldBack { header, body, lease, .. }) = self.held_back.take_if(is_due)
-            {
-                self.timers.resumed(clock::now());
-                self.begin(header, body, lease);
-                continue;
-            }
-            if !self.may_read() {
+            if self.intake.has_begun() || !self.may_begin() {
                 return;
             }
-            match self.frames.next_arrived() {
-                Ok(Some(frame)) => self.accept(frame),
+            match self.next_request() {
+                Ok(Some(request)) => self.begin(request),
                 Ok(None) => return,
-                Err(error) => self.end(Err(error.into())),
+                Err(reason) => self.end(Err(reason)),
             }
         }
     }
 
-    fn may_read(&self) -> bool {
+    /// Returns the next request if it has arrived, is due, and has its memory.
+    fn next_request(&mut self) -> Result<Option<Request>, CloseReason> {
+        let Some(head) = self.intake.frames.head()? else { return Ok(None) };
+        let is_due = self.is_due(head);
+        let request = if is_due { self.intake.begin(head)? } else { None };
+        if !is_due || self.intake.is_queued() {
+            self.held_back_since.get_or_insert_with(clock::now);
+        }
+        Ok(request)
+    }
+
+    fn is_due(&self, head: FrameHead) -> bool {
+        match head.api_key {
+            apis::PRODUCE => true,
+            // The pause before a handshake's answer must begin after the earlier answers; see `login/session.rs`.
+            apis::SASL_HANDSHAKE => self.in_flight.is_empty(),
+            _ => self.serial == 0,
+        }
+    }
+
+    fn may_begin(&self) -> bool {
+        let (outbox, pools) = (self.sender.outbox(), &self.shared.pools);
+        let unfinished = self.in_flight.len() + outbox.count();
+        let has_spare_memory = || pools.requests.used() < pools.requests.limit() / 2;
         self.ending.is_none()
-            && self.held_back.is_none()
             && self.appending.is_none()
             && self.muted_until.is_none()
-            && self.in_flight.len() + self.outbox.count() < IN_FLIGHT_MAX
-            && self.outbox.bytes() < UNWRITTEN_BYTES_MAX
+            && (unfinished < IN_FLIGHT_MIN || unfinished < IN_FLIGHT_MAX && has_spare_memory())
+            && (outbox.bytes() < COVERED_BYTES || outbox.bytes() < UNWRITTEN_BYTES_MAX && has_slack(&pools.handlers))
+    }
+
+    /// Tells the node how much memory the connection holds, and whether it may give its place to a new one.
+    fn report(&self) {
+        let appending = self.appending.as_ref().and_then(|(_, memory)| memory.lease.as_ref()).map_or(0, Lease::bytes);
+        let requests = self.intake.leased_bytes() + appending + self.in_flight_bytes;
+        (self.shared.note_memory)(requests + self.sender.outbox().leased_bytes());
+        let is_busy = !self.in_flight.is_empty()
+            || self.appending.is_some()
+            || self.muted_until.is_some()
+            || self.intake.has_begun()
+            || self.sender.has_unsent_bytes()
+            || self.is_of_share_member && (self.shared.holds_records)();
+        self.shared.activity.set_idle_since((!is_busy).then(clock::now));
     }
 
     fn unmute(&mut self) {
         self.muted_until = None;
-        self.frames.restart_deadlines();
-    }
-
-    fn has_unsent_bytes(&self) -> bool {
-        !self.outbox.is_empty() || self.is_unflushed
+        self.intake.frames.restart_deadlines();
     }
 
     fn is_over(&self) -> bool {
-        let cut_short = self.is_cut_short();
-        self.ending.is_some() && !self.has_unsent_bytes() && (cut_short || self.in_flight.is_empty())
+        self.ending.is_some() && !self.sender.has_unsent_bytes() && (self.is_cut_short() || self.in_flight.is_empty())
     }
 
     fn end(&mut self, how: Result<(), CloseReason>) {
-        (self.held_back, self.appending) = (None, None);
+        self.intake.abandon();
+        self.appending = None;
         self.ending.get_or_insert(how);
     }
 
-    fn accept(&mut self, mut frame: Bytes) {
-        let lease = self.frames.get_mut().frame_done(4 + frame.len());
-        match codec::decode_header(&mut frame).inspect(|header| self.timers.arrived(header, clock::now())) {
-            // The pause before a handshake's answer must begin after the earlier answers; see `login/session.rs`.
-            Ok(header) if header.api_key == apis::SASL_HANDSHAKE && !self.in_flight.is_empty() => {
-                self.held_back = Some(HeldBack { header, body: frame, lease, until: Until::AllEnd });
-            }
-            Ok(header) if header.api_key != apis::PRODUCE && self.serial > 0 => {
-                self.held_back = Some(HeldBack { header, body: frame, lease, until: Until::OthersEnd });
-            }
-            Ok(header) => self.begin(header, frame, lease),
-            Err(error) => self.end(Err(error.into())),
+    fn begin(&mut self, Request { header, body, lease }: Request) {
+        let now = clock::now();
+        self.shared.timers.arrived(&header, self.held_back_since.unwrap_or(now));
+        if self.held_back_since.take().is_some() {
+            self.shared.timers.resumed(now);
         }
-    }
-
-    fn begin(&mut self, header: Header, body: Bytes, lease: Lease) {
+        self.is_of_share_member |= header.api_key == apis::SHARE_FETCH;
+        let memory = RequestMemory { lease, frame_bytes: body.len() };
         match (self.start)(&header, body) {
-            Ok(started) => self.go_on(header.api_key, started, lease),
+            Ok(started) => self.go_on(header.api_key, started, memory),
             // Requests that began before this one still get their answers.
             Err(closed) => self.end(Err(closed)),
         }
     }
 
     /// Takes a request as far as it goes without waiting.
-    fn go_on(&mut self, api_key: i16, started: Started, lease: Lease) {
+    fn go_on(&mut self, api_key: i16, started: Started, memory: RequestMemory) {
         let work = match started {
             // Most produces append in this first poll. The others are polled again with the task's waker.
             Started::Appending(mut future) => {
                 match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                    Poll::Ready(started) => self.go_on(api_key, started, lease),
-                    Poll::Pending => self.appending = Some((future, lease)),
+                    Poll::Ready(started) => self.go_on(api_key, started, memory),
+                    Poll::Pending => self.appending = Some((future, memory)),
                 }
                 return;
             }
             Started::Ready(outcome) => Work::Ready(Some(outcome)),
             Started::Later(future) => Work::Later(future),
         };
-        self.timers.started(self.serial > 0, clock::now());
+        self.shared.timers.started(self.serial > 0, clock::now());
         match work {
             Work::Ready(Some(outcome)) if self.in_flight.is_empty() => self.finish_request(outcome, None),
             work => {
-                let is_serial = api_key != apis::PRODUCE;
+                let (is_serial, lease) = (api_key != apis::PRODUCE, self.lease_in_flight(api_key, memory));
                 self.serial += usize::from(is_serial);
-                // A produce's bytes are in the log by now. Other requests keep their lease while they run.
-                // So does a produce behind one of them, because its reply may wait for long.
-                let held = (self.serial > 0).then_some(lease);
-                self.in_flight.push_back(InFlight { is_serial, work, _held: held });
+                self.in_flight_bytes += lease.as_ref().map_or(0, Lease::bytes);
+                self.in_flight.push_back(InFlight { is_serial, work, lease });
             }
+        }
+    }
+
+    /// Returns the lease that a request keeps until it has its response.
+    fn lease_in_flight(&self, api_key: i16, RequestMemory { lease, frame_bytes }: RequestMemory) -> Option<Lease> {
+        match (api_key, lease) {
+            // The records are in the log by now.
+            (apis::PRODUCE, Some(mut lease)) => {
+                lease.resize(lease.bytes().saturating_sub(frame_bytes) + APPENDED_BYTES);
+                Some(lease)
+            }
+            (apis::PRODUCE, None) if self.in_flight.len() >= IN_FLIGHT_MIN => {
+                Some(self.shared.pools.requests.charge(APPENDED_BYTES))
+            }
+            // These wait for other members, whose requests must not wait for this memory.
+            (apis::JOIN_GROUP | apis::SYNC_GROUP, Some(lease)) => {
+                pool(Share::Connections).try_lease(lease.bytes()).or(Some(lease))
+            }
+            (_, lease) => lease,
         }
     }
 
     fn finish_in_flight(&mut self, ended: Ended) {
         self.serial -= usize::from(ended.is_serial);
+        self.in_flight_bytes -= ended.lease.as_ref().map_or(0, Lease::bytes);
         self.finish_request(ended.outcome, ended.at);
     }
 
     fn finish_request(&mut self, outcome: Outcome, ended_at: Option<std::time::Instant>) {
-        let timing = match &outcome {
-            Outcome::Reply(reply) | Outcome::LastReply(reply, _) => Some(reply.timing),
-            Outcome::Silence | Outcome::Close(_) => None,
+        let (reply, closed) = match outcome {
+            Outcome::Reply(reply) => (Some(reply), None),
+            Outcome::LastReply(reply, closed) => (Some(reply), Some(closed)),
+            Outcome::Silence => (None, None),
+            Outcome::Close(closed) => (None, Some(closed)),
         };
-        self.timers.ended(timing, ended_at);
-        match outcome {
-            _ if self.is_cut_short() => {}
-            Outcome::Reply(mut reply) => {
-                if reply.reserve(&self.reply_bytes) {
-                    self.outbox.push(reply);
-                } else {
-                    self.ending = Some(Err(CloseReason::NoRoomForReply(reply.len())));
-                }
-            }
-            Outcome::LastReply(reply, closed) => {
-                self.outbox.push(reply);
-                self.ending.get_or_insert(Err(closed));
-            }
-            Outcome::Silence => {}
-            Outcome::Close(closed) => {
-                self.ending.get_or_insert(Err(closed));
-            }
+        self.shared.timers.ended(reply.as_ref().map(|reply| reply.timing), ended_at);
+        if self.is_cut_short() {
+            return;
         }
-        if self.ending.is_some() {
-            self.appending = None;
+        if let Some(Err(no_room)) = reply.map(|reply| self.sender.push(reply)) {
+            self.ending = None;
+            self.end(Err(no_room));
+        } else if let Some(closed) = closed {
+            self.end(Err(closed));
         }
     }
 
@@ -397,12 +431,13 @@ enum Work {
 struct InFlight {
     is_serial: bool,
     work: Work,
-    _held: Option<Lease>,
+    lease: Option<Lease>,
 }
 
 struct Ended {
     is_serial: bool,
     outcome: Outcome,
+    lease: Option<Lease>,
     /// `None` if the request had its outcome when it began.
     at: Option<std::time::Instant>,
 }
@@ -415,71 +450,7 @@ impl Future for InFlight {
             Work::Ready(outcome) => (outcome.take().expect("a future is not polled after it was ready"), None),
             Work::Later(future) => (ready!(future.as_mut().poll(cx)), Some(clock::now())),
         };
-        Poll::Ready(Ended { is_serial: self.is_serial, outcome, at })
-    }
-}
-
-/// Writes the front of the outbox with one vectored write, or flushes the writer if the outbox is empty. If this is
-/// dropped before it is ready, nothing was taken from the outbox.
-async fn write_some<W: AsyncWrite + Unpin>(
-    writer: &mut W,
-    outbox: &Outbox,
-    is_unflushed: &mut bool,
-) -> io::Result<usize> {
-    std::future::poll_fn(|cx| {
-        if outbox.is_empty() {
-            ready!(Pin::new(&mut *writer).poll_flush(cx))?;
-            *is_unflushed = false;
-            return Poll::Ready(Ok(0));
-        }
-        let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-        let filled = outbox.fill(&mut slices);
-        match ready!(Pin::new(&mut *writer).poll_write_vectored(cx, &slices[..filled]))? {
-            0 => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-            written => {
-                *is_unflushed = Pin::new(&mut *writer).poll_flush(cx)?.is_pending();
-                Poll::Ready(Ok(written))
-            }
-        }
-    })
-    .await
-}
-
-/// Counts the bytes of unfinished frames against the node's budget.
-///
-/// When the budget is used up, a peer that goes on sending is cut off. Waiting for other connections would help
-/// nobody, because they may be waiting for this one.
-struct CountedReader<R> {
-    reader: R,
-    budget: Arc<Budget>,
-    unread: Lease,
-}
-
-impl<R> CountedReader<R> {
-    fn new(reader: R, budget: Arc<Budget>) -> Self {
-        let unread = budget.lease(0);
-        Self { reader, budget, unread }
-    }
-
-    /// Hands the bytes of a finished frame over to its request, as a lease of their own.
-    fn frame_done(&mut self, bytes: usize) -> Lease {
-        self.unread.split(bytes)
-    }
-}
-
-impl<R: AsyncRead + Unpin> AsyncRead for CountedReader<R> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        if this.unread.bytes() > UNREAD_BYTES_FREE && this.budget.available() == 0 {
-            return Poll::Ready(Err(io::Error::new(
-                io::ErrorKind::OutOfMemory,
-                "the node's memory for incomplete requests is used up",
-            )));
-        }
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut this.reader).poll_read(cx, buf))?;
-        this.unread.grow(buf.filled().len() - before);
-        Poll::Ready(Ok(()))
+        Poll::Ready(Ended { is_serial: self.is_serial, outcome, lease: self.lease.take(), at })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The services that a handler may call, and the facts that it has about the request.
 
 use super::audit::channel::AuditedChannel;
+use super::memory::Pools;
 use super::state::KafkaState;
 use super::throttle_state::ThrottleState;
 use highwater_client_metrics::collector::Collector;
@@ -63,6 +64,11 @@ pub(crate) struct RequestContext {
 }
 
 impl RequestContext {
+    pub(crate) fn pools(&self) -> &Pools {
+        let state = &self.services.state;
+        if self.is_replica_listener { &state.broker_pools } else { &state.client_pools }
+    }
+
     /// Returns the API under which the metrics count this request.
     pub(crate) fn api(&self) -> Api {
         Api { key: self.api_key, is_from_broker: self.is_replica_listener }

@@ -3,6 +3,8 @@
 //! Each fetcher has one read under way at a time, and reads run in the order in which they were asked for. A consumer
 //! that reads a month of records therefore takes no more of the disk than a consumer of one batch.
 
+use super::memory::{TURN, has_slack, shortage};
+use highwater_budget::Pool;
 use highwater_platform::threads;
 use parking_lot::Mutex;
 use std::future::Future;
@@ -22,6 +24,9 @@ const FOLLOWERS_MAX: usize = 4;
 const SEARCHES_MAX: usize = 2;
 /// How long a result is kept for the fetcher that asked for it. After that its bytes are still in the page cache.
 const RESULT_KEPT: Duration = Duration::from_secs(10);
+/// How often, and how many times, a read looks whether there is memory for it.
+const SLACK_PAUSE: Duration = Duration::from_millis(10);
+const SLACK_LOOKS_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReaderKind {
@@ -54,6 +59,18 @@ impl DiskReads {
         reader: ReaderKind,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> DiskRead<T> {
+        self.begin_within(reader, None, read)
+    }
+
+    /// Works like [`DiskReads::begin`], for a read that charges its result to `memory`. It uses the pool's slack, because
+    /// its fetch has stood in the pool's queue already. A lease from before the turn would be held as long as a slow
+    /// disk takes for all earlier reads.
+    pub(crate) fn begin_within<T: Send + 'static>(
+        &self,
+        reader: ReaderKind,
+        memory: Option<Arc<Pool>>,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> DiskRead<T> {
         let turns = match reader {
             ReaderKind::Consumer => &self.consumers,
             ReaderKind::Follower => &self.followers,
@@ -66,6 +83,10 @@ impl DiskReads {
         let task = tokio::spawn(async move {
             // The semaphores are never closed.
             let Ok(turn) = turn.await else { return };
+            // The wait has an end, because reads behind this one may hold the memory.
+            for _ in (0..SLACK_LOOKS_MAX).take_while(|_| memory.as_deref().is_some_and(|pool| !has_slack(pool))) {
+                tokio::time::sleep(SLACK_PAUSE).await;
+            }
             let reading = threads::spawn_blocking(move || {
                 let outcome = read();
                 // The thread holds the turn, because the fetcher may have given up meanwhile.
@@ -75,7 +96,10 @@ impl DiskReads {
             let Ok(read) = reading.await else { return };
             *kept.lock() = Some(read);
             if tell.send(()).is_ok() {
-                tokio::time::sleep(result_kept).await;
+                match &memory {
+                    Some(pool) => drop(tokio::time::timeout(result_kept, shortage(pool, 5 * TURN)).await),
+                    None => tokio::time::sleep(result_kept).await,
+                }
                 let expired = kept.lock().take();
                 drop(expired);
             }

@@ -41,6 +41,10 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
         context.is_producers.store(true, Ordering::Relaxed);
     }
 
+    if matches!(key, INIT_PRODUCER_ID | FIND_COORDINATOR) {
+        context.traffic.add_start();
+    }
+
     // The handler's parameter decides which type is decoded.
     macro_rules! respond {
         ($handler:expr $(, $finish:path)?) => {{
@@ -80,10 +84,10 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
             let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
                 let mut timing = HandlerTiming::default();
-                let (response, held) = fetch::handler::handle(&context, request, &mut timing).await;
+                let (response, held, sources) = fetch::handler::handle(&context, request, &mut timing).await;
                 count_errors(context.api(), &response);
                 match fetch::frame::encode(header.correlation_id, version, &response) {
-                    Ok(segments) => Outcome::Reply(Reply::counted(segments, held)).with_timing(timing),
+                    Ok(segments) => Outcome::Reply(Reply::with_records(segments, held, sources)).with_timing(timing),
                     Err(error) => Outcome::Close(error.into()),
                 }
             }))
@@ -100,8 +104,9 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
                 count_errors(context.api(), &response);
                 match encode_reply(header.correlation_id, version, &response) {
                     Ok(segments) => {
-                        let held = context.services.state.reply_bytes.lease(segments.iter().map(Bytes::len).sum());
-                        Outcome::Reply(Reply::counted(segments, held)).with_timing(timing)
+                        let held = context.pools().responses.charge(segments.iter().map(Bytes::len).sum());
+                        Outcome::Reply(Reply::with_records(segments, held, share_records::fetch::sources(&response)))
+                            .with_timing(timing)
                     }
                     Err(error) => Outcome::Close(error.into()),
                 }

@@ -45,6 +45,10 @@ impl Handshake {
         if self.acceptor.is_tls() { HANDSHAKES_MAX } else { 0 }
     }
 
+    pub(crate) fn is_tls(&self) -> bool {
+        self.acceptor.is_tls()
+    }
+
     /// Tells whether the listener has TLS or SASL.
     pub(crate) fn is_secured(&self) -> bool {
         self.protocol != SecurityProtocol::Plaintext

@@ -10,7 +10,8 @@
 //! - `authorize` checks a request against the ACLs before its handler runs. Its types are the proof of that.
 //! - `audit` puts changes, denials and failed logins into the audit log.
 //! - `context` gives a handler the lower rooms, and the facts about its request.
-//! - `state` keeps what outlasts a request: fetch sessions, budgets, queues for the disk.
+//! - `state` keeps what outlasts a request: fetch sessions and queues for the disk.
+//! - `memory` has the pools on which requests and responses draw.
 //! - `throttle` charges requests to their client's quotas.
 //! - `timers` measures the stages of each request, and `slow_log` names those that took too long.
 //! - `error_counts` counts the error codes in responses.
@@ -21,7 +22,6 @@
 
 pub mod audit;
 mod authorize;
-mod budget;
 mod catch_up;
 mod connection;
 pub mod context;
@@ -34,6 +34,7 @@ mod handlers;
 mod handshake;
 pub mod listener;
 mod login;
+mod memory;
 mod names;
 mod outcome;
 mod producer_owners;

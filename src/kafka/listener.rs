@@ -1,11 +1,13 @@
 //! Accepts connections of one listener.
 
-use super::connection;
+use super::connection::{self, Accepted};
 use super::context::{RequestContext, Services};
 use super::handshake::Handshake;
+use super::memory;
 use super::outcome::CloseReason;
 use highwater_config::limits::{
-    CONNECTIONS_MAX_IDLE, MAX_CONNECTIONS, REQUEST_RECEIVE_TIMEOUT, SOCKET_REQUEST_MAX_BYTES,
+    CONNECTIONS_MAX_IDLE, MAX_CONNECTIONS, REQUEST_RECEIVE_TIMEOUT, SOCKET_RECEIVE_BUFFER_BYTES,
+    SOCKET_REQUEST_MAX_BYTES,
 };
 use highwater_config::node::{ListenerConfig, NodeConfig};
 use highwater_metadata::image::Image;
@@ -15,6 +17,7 @@ use highwater_platform::network::{self, TcpListener, TcpStream};
 use highwater_platform::stop::stopped;
 use highwater_quota::connections::{Admission, ConnectionRules, Refusal};
 use highwater_quota::counts;
+use highwater_quota::places::Place;
 use highwater_security::identity::Identity;
 use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::traffic::clients::ConnectionTraffic;
@@ -31,6 +34,11 @@ use tokio::task::{JoinHandle, JoinSet};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The largest request on the replica listener, where all requests are small.
 const REPLICA_REQUEST_BYTES_MAX: usize = 16 << 20;
+/// The memory of a connection with a small request, without and with TLS.
+const PLAIN_CONNECTION_BYTES: usize = 12 << 10;
+const TLS_CONNECTION_BYTES: usize = 24 << 10;
+/// A node with less memory bounds the kernel's buffers of its clients' sockets, which may otherwise take 10 MiB each.
+const LARGE_NODE_BYTES: usize = 4 << 30;
 
 /// Binds the listener and serves it until `stop` is true. Connections then finish the requests that they have begun.
 /// Returns the bound address.
@@ -45,8 +53,10 @@ pub async fn serve(
     let address = socket.local_addr()?;
     let kafka = &services.config.kafka;
     let idle = kafka.get(CONNECTIONS_MAX_IDLE);
+    let affordable = || SOCKET_REQUEST_MAX_BYTES.default().min(memory::piece_bytes_max());
+    let size_max = kafka.explicit(SOCKET_REQUEST_MAX_BYTES).unwrap_or_else(affordable);
     let frames = FrameLimits {
-        size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { kafka.get(SOCKET_REQUEST_MAX_BYTES) },
+        size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { size_max },
         frame_deadline: kafka.get(REQUEST_RECEIVE_TIMEOUT),
         idle: (!is_replica).then_some(idle),
     };
@@ -87,7 +97,7 @@ impl Acceptor {
                 accepted = socket.accept() => match accepted {
                     Ok((stream, peer)) => match self.check_limits(peer, connections.len()) {
                         Ok(admission) => {
-                            let listener_pause = admission.as_ref().map(|admission| admission.listener_pause);
+                            let listener_pause = admission.as_ref().map(|(admission, _)| admission.listener_pause);
                             self.admit(&mut connections, stream, peer, admission);
                             pause(listener_pause).await;
                         }
@@ -110,22 +120,39 @@ impl Acceptor {
     }
 
     /// Applies the limits to a listener that has `open` connections. Other brokers have none by address or by rate.
-    fn check_limits(&self, peer: SocketAddr, open: usize) -> Result<Option<Admission>, Refusal> {
+    fn check_limits(&self, peer: SocketAddr, open: usize) -> Result<Option<(Admission, Place)>, Refusal> {
         let (node, image) = (&self.services.config, self.services.quorum.image());
         let max = connections_max(&image, node);
         // The replica listener has no limit by address, so strangers' handshakes must not take the followers' places.
         let pending_max = if self.is_replica { self.handshake.pending_max() } else { 0 };
-        if open >= max.saturating_add(pending_max) {
+        let (state, now) = (&self.services.state, clock::now());
+        // Kafka refuses at a limit that an operator has set. The default limit is ours, and a leak must not reach it.
+        let makes_room =
+            || !self.is_replica && max == MAX_CONNECTIONS.default() && state.places.make_room(peer.ip(), now);
+        if open >= max.saturating_add(pending_max) && !makes_room() {
             return Err(Refusal::ListenerFull(max));
         }
         if self.is_replica {
             return Ok(None);
         }
         let configs = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
-        let state = &self.services.state;
         let rules =
             ConnectionRules::of(peer.ip(), self.handshake.is_secured(), &configs, &image.access, &state.host_overrides);
-        state.connections.admit(rules, clock::now()).map(Some)
+        let admission = state.connections.admit(rules, now)?;
+        Ok(Some((admission, state.places.admit(peer.ip(), self.connection_bytes(), now)?)))
+    }
+
+    fn connection_bytes(&self) -> usize {
+        if self.handshake.is_tls() { TLS_CONNECTION_BYTES } else { PLAIN_CONNECTION_BYTES }
+    }
+
+    fn set_options(&self, stream: &TcpStream) -> io::Result<()> {
+        if !self.is_replica && highwater_budget::node::limit().bytes < LARGE_NODE_BYTES {
+            let receive_bytes = self.services.config.kafka.get(SOCKET_RECEIVE_BUFFER_BYTES);
+            // Some sandboxed kernels lack these options, and the client is served all the same.
+            let _ = network::limit_buffers(stream, memory::unsent_bytes_max(), receive_bytes);
+        }
+        stream.set_nodelay(true)
     }
 
     fn report_refusal(&self, peer: SocketAddr, reason: &Refusal) {
@@ -135,12 +162,18 @@ impl Acceptor {
         });
     }
 
-    fn admit(&self, connections: &mut JoinSet<()>, stream: TcpStream, peer: SocketAddr, admission: Option<Admission>) {
-        if let Err(error) = stream.set_nodelay(true) {
+    fn admit(
+        &self,
+        connections: &mut JoinSet<()>,
+        stream: TcpStream,
+        peer: SocketAddr,
+        admission: Option<(Admission, Place)>,
+    ) {
+        if let Err(error) = self.set_options(&stream) {
             logging::debug!(%peer, %error, "a client closed its connection before it was served");
             return;
         }
-        let mut context = RequestContext {
+        let context = RequestContext {
             services: self.services.clone(),
             listener: self.listener.clone(),
             is_replica_listener: self.is_replica,
@@ -154,16 +187,23 @@ impl Acceptor {
             throttle: Arc::default(),
             traffic: ConnectionTraffic::new(peer.ip(), !self.is_replica),
         };
-        let (frames, stop) = (self.frames, self.stop.clone());
-        let (handshake, open) = (self.handshake.clone(), self.counted.accept());
+        let activity = admission.as_ref().map(|(_, place)| place.activity.clone()).unwrap_or_default();
+        let accepted = Accepted { limits: self.frames, own_bytes: self.connection_bytes(), activity: activity.clone() };
+        context.traffic.set_memory(accepted.own_bytes);
+        let (handshake, open, stop) = (self.handshake.clone(), self.counted.accept(), self.stop.clone());
         connections.spawn(async move {
             let _open = open;
             // The task owns the admission, so the connection counts for its address until it ends.
-            pause(admission.as_ref().map(|admission| admission.delay)).await;
-            let Some(stream) = handshake.run(stream, &mut context, stop.clone()).await else { return };
-            let (reader, writer) = tokio::io::split(stream);
+            pause(admission.as_ref().map(|(admission, _)| admission.delay)).await;
             let (services, number) = (context.services.clone(), context.connection);
-            let ended = connection::run(reader, writer, context, frames, stop).await;
+            let ended = tokio::select! {
+                biased;
+                ended = converse(handshake, stream, context, accepted, stop) => ended,
+                () = activity.revoked() => {
+                    counts::add_refused_connection();
+                    Err(CloseReason::Displaced)
+                }
+            };
             services.shares.connection_closed(number);
             let Err(closed) = ended else { return };
             if closed.is_ordinary() {
@@ -179,6 +219,26 @@ impl Acceptor {
             line(left_out);
         }
     }
+}
+
+/// Runs the handshake, and then serves the connection to its end.
+async fn converse(
+    handshake: Handshake,
+    socket: TcpStream,
+    mut context: RequestContext,
+    accepted: Accepted,
+    stop: watch::Receiver<bool>,
+) -> Result<(), CloseReason> {
+    let Some(mut stream) = handshake.run(socket, &mut context, stop.clone()).await else { return Ok(()) };
+    if !context.is_replica_listener {
+        stream.limit_buffers(memory::unsent_bytes_max());
+    }
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let ended = connection::run(&mut reader, &mut writer, context, accepted, stop).await;
+    if matches!(ended, Err(CloseReason::NotReading(_) | CloseReason::SlowInShortage(_))) {
+        reader.unsplit(writer).reset();
+    }
+    ended
 }
 
 /// Sleeps unless the time is zero, because even such a sleep waits for the timer's next tick.

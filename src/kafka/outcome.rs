@@ -4,6 +4,7 @@ use super::login::error::LoginFailure;
 use super::reply::{HandlerTiming, Reply};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use highwater_budget::Shortage;
 use highwater_wire::apis::Declared;
 use highwater_wire::codec::{self, CodecError, Header};
 use highwater_wire::frame::FrameError;
@@ -66,6 +67,16 @@ pub(crate) enum CloseReason {
     NotReading(Duration),
     #[error("a reply of {0} bytes does not fit, because clients have left too many replies unread")]
     NoRoomForReply(usize),
+    #[error(transparent)]
+    Shortage(#[from] Shortage),
+    #[error("the client is slow to send a request or to read a response, and {0}")]
+    SlowInShortage(Shortage),
+    #[error("a request with {0} elements is too large for this node; send smaller ones, or give the node more memory")]
+    TooManyElements(usize),
+    #[error("the log has changed while the client left a response unread")]
+    RecordsGone,
+    #[error("the node has no room for more connections, and this address has the most; does its client leak them?")]
+    Displaced,
     #[error("API key {0} is not served here")]
     UnknownApi(i16),
     #[error("version {version} of API key {key} is not served")]
@@ -88,7 +99,7 @@ impl CloseReason {
         match self {
             CloseReason::Frame(FrameError::Idle(_) | FrameError::Truncated(_)) | CloseReason::Unacknowledged(_) => true,
             CloseReason::Frame(FrameError::Io(error)) | CloseReason::Write(error) => gone(error),
-            CloseReason::LateEndTxn => true,
+            CloseReason::LateEndTxn | CloseReason::RecordsGone => true,
             _ => false,
         }
     }

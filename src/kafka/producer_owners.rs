@@ -9,9 +9,6 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-/// A full table is emptied. Each open transaction then costs one more question to its coordinator.
-const PRODUCERS_MAX: usize = 100_000;
-
 #[derive(Default)]
 pub struct ProducerOwners {
     /// Ids may be long, so only their hashes are kept. Clients do not know the key of the hash.
@@ -29,7 +26,8 @@ impl ProducerOwners {
     pub(crate) fn confirm(&self, transactional_id: &str, producer: ProducerId) {
         let hash = self.hasher.hash_one(transactional_id);
         let mut owners = self.owners.lock();
-        if owners.len() >= PRODUCERS_MAX {
+        if owners.len() >= crate::memory::memo_entries_max() {
+            // Each open transaction then costs one more question to its coordinator.
             owners.clear();
         }
         owners.insert(producer, hash);

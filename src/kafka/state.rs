@@ -1,12 +1,14 @@
 //! The state that this room keeps between requests. Clients can make it grow, so it has limits.
 
 use super::audit::commit_streaks::CommitStreaks;
-use super::budget::Budget;
 use super::catch_up::CatchUpPace;
 use super::disk_reads::DiskReads;
 use super::handlers::fetch::session_cache::SessionCache;
+use super::memory::Pools;
 use super::producer_owners::ProducerOwners;
 use super::slow_log::SlowLog;
+use highwater_budget::descriptors::DescriptorShares;
+use highwater_budget::{Share, pool};
 use highwater_config::limits::FETCH_SESSIONS_MAX;
 use highwater_config::node::NodeConfig;
 use highwater_config::storage::CATCH_UP_RATE_MIN;
@@ -15,16 +17,13 @@ use highwater_platform::log_limit::LogLimit;
 use highwater_quota::clients::ClientQuotas;
 use highwater_quota::connections::ConnectionQuotas;
 use highwater_quota::overrides::HostOverrides;
+use highwater_quota::places::ConnectionPlaces;
 use highwater_replica::produce::topic_rules::TopicRules;
 use highwater_security::acl::authorizer::Authorizer;
 use highwater_security::acl::settings::AclSettings;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Bytes of requests being read, over all connections.
-pub(crate) const REQUEST_BYTES_MAX: usize = 512 << 20;
-/// Bytes of replies waiting to be written, over all connections. Fetches read less as this fills up.
-const REPLY_BYTES_MAX: usize = 512 << 20;
 /// Fetch sessions of followers: one for each follower's fetcher, and those that a restart left behind.
 const REPLICA_SESSIONS_MAX: usize = 4_096;
 /// Partitions in all sessions of one cache together.
@@ -32,12 +31,14 @@ const CLIENT_SESSION_PARTITIONS_MAX: usize = 1_000_000;
 const REPLICA_SESSION_PARTITIONS_MAX: usize = 4_000_000;
 /// Searches share the threads for blocking work with logins and disk reads.
 const TRANSACTION_SEARCHES_MAX: usize = 2;
+/// A small node lets fewer threads decompress at a time, so that each has room for a usual batch.
+const RECORD_THREAD_BYTES_MIN: usize = 6 << 20;
 
 pub struct KafkaState {
-    pub request_bytes: Arc<Budget>,
-    pub reply_bytes: Arc<Budget>,
-    /// Other brokers have a budget of their own, so that clients cannot cut off their requests.
-    pub replica_bytes: Arc<Budget>,
+    pub(crate) client_pools: Pools,
+    /// Other brokers have memory of their own, so that clients cannot delay their requests.
+    pub(crate) broker_pools: Pools,
+    pub places: Arc<ConnectionPlaces>,
     /// One permit for each ListTransactions of a client that may search at a time.
     pub transaction_searches: Arc<Semaphore>,
     pub quotas: ClientQuotas,
@@ -57,6 +58,7 @@ pub struct KafkaState {
     pub producer_owners: ProducerOwners,
     /// One permit for each thread that may decompress producers' batches at a time.
     pub record_threads: Arc<Semaphore>,
+    pub record_threads_max: usize,
     pub log_limit: LogLimit,
     pub slow_log: Arc<SlowLog>,
 }
@@ -64,10 +66,12 @@ pub struct KafkaState {
 impl KafkaState {
     pub fn new(config: &NodeConfig) -> KafkaState {
         let slots = config.kafka.get(FETCH_SESSIONS_MAX);
+        let record_threads_max =
+            highwater_platform::process::cores().min(pool(Share::Decoding).capacity() / RECORD_THREAD_BYTES_MIN).max(1);
         KafkaState {
-            request_bytes: Budget::new(REQUEST_BYTES_MAX),
-            reply_bytes: Budget::new(REPLY_BYTES_MAX),
-            replica_bytes: Budget::new(REQUEST_BYTES_MAX),
+            client_pools: Pools::of_node(false),
+            broker_pools: Pools::of_node(true),
+            places: ConnectionPlaces::new(DescriptorShares::of_node().clients, pool(Share::Connections).clone()),
             transaction_searches: Arc::new(Semaphore::new(TRANSACTION_SEARCHES_MAX)),
             quotas: ClientQuotas::new(&config.kafka),
             host_overrides: Arc::default(),
@@ -81,7 +85,8 @@ impl KafkaState {
             denial_log_limit: LogLimit::default(),
             commit_streaks: CommitStreaks::default(),
             producer_owners: ProducerOwners::default(),
-            record_threads: Arc::new(Semaphore::new(highwater_platform::process::cores())),
+            record_threads: Arc::new(Semaphore::new(record_threads_max)),
+            record_threads_max,
             log_limit: LogLimit::default(),
             slow_log: Arc::default(),
         }

@@ -14,6 +14,8 @@ pub(crate) struct ThrottleState {
     pub after_answer: PendingWait,
     /// Whether the last fetch made the connection wait for `consumer_byte_rate`.
     pub has_waited_to_fetch: AtomicBool,
+    /// Whether the last fetch gave few records. The next one then does not queue for memory behind large ones.
+    pub has_fetched_little: AtomicBool,
     cached: Mutex<Option<CachedLimits>>,
 }
 

@@ -4,6 +4,7 @@ use super::os::{Os, OsCalls};
 use super::simulated::if_simulated;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimit {
@@ -33,16 +34,32 @@ pub fn limit() -> io::Result<MemoryLimit> {
     let of_machine = |bytes| MemoryLimit { bytes, source: LimitSource::Machine };
     if_simulated!(|_| Ok(of_machine(crate::simulated::limit("memory", 16 << 30) as usize)));
     let machine = Os::machine_memory()?;
-    let cgroup = cgroup_limit(read).filter(|bytes| *bytes < machine);
+    let cgroup = cgroup_limit(read).map(|(bytes, _)| bytes).filter(|bytes| *bytes < machine);
     Ok(cgroup.map_or(of_machine(machine), |bytes| MemoryLimit { bytes, source: LimitSource::Cgroup }))
 }
 
-/// Returns the resident bytes that no file backs: heap and stacks. The kernel cannot take these back. Only Linux tells.
-pub fn anonymous_bytes() -> Option<usize> {
+/// Returns the memory that the kernel cannot take back: heap, stacks and the buffers of sockets. Only Linux tells.
+pub fn used_bytes() -> Option<usize> {
     if_simulated!(|_| None);
     let status = read(Path::new("/proc/self/status"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?.trim().strip_suffix(" kB")?;
-    kib.parse::<usize>().ok().map(|kib| kib << 10)
+    kib.parse::<usize>().ok().map(|kib| (kib << 10) + socket_bytes())
+}
+
+/// Returns the bytes in the kernel's buffers of sockets, as far as the cgroup with the limit counts them.
+fn socket_bytes() -> usize {
+    static CGROUP: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+        let is_limited = limit().is_ok_and(|limit| limit.source == LimitSource::Cgroup);
+        cgroup_limit(read).filter(|_| is_limited).map(|(_, directory)| directory)
+    });
+    CGROUP.as_deref().and_then(|directory| sockets_of(directory, read)).unwrap_or(0)
+}
+
+fn sockets_of(cgroup: &Path, read: impl Fn(&Path) -> Option<String>) -> Option<usize> {
+    match read(&cgroup.join("memory.kmem.tcp.usage_in_bytes")) {
+        Some(of_version_1) => of_version_1.trim().parse().ok(),
+        None => read(&cgroup.join("memory.stat"))?.lines().find_map(|line| line.strip_prefix("sock "))?.parse().ok(),
+    }
 }
 
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
@@ -50,18 +67,21 @@ fn read(path: &Path) -> Option<String> {
     std::fs::read(path).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Reads the limits of version 1 and 2, from the process's own cgroup up to the highest one that is mounted.
-fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<usize> {
+/// Reads the limits of version 1 and 2, from the process's own cgroup up to the highest one that is mounted. Returns the
+/// lowest limit, and the directory that has it.
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<(usize, PathBuf)> {
     let (memberships, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
     let mut limits = Vec::new();
     for (mount_point, own) in mounts.lines().filter_map(|mount| own_cgroup(mount, &memberships)) {
         for directory in own.ancestors().take_while(|directory| directory.starts_with(mount_point)) {
             // The kernel stalls a process above memory.high. A file without a limit says "max".
-            let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
-            limits.extend(files.iter().filter_map(|file| read(&directory.join(file))?.trim().parse::<usize>().ok()));
+            for file in ["memory.max", "memory.high", "memory.limit_in_bytes"] {
+                let bytes = read(&directory.join(file)).and_then(|text| text.trim().parse::<usize>().ok());
+                limits.extend(bytes.map(|bytes| (bytes, directory.to_path_buf())));
+            }
         }
     }
-    limits.into_iter().min()
+    limits.into_iter().min_by_key(|(bytes, _)| *bytes)
 }
 
 /// Returns the mount point and the process's directory, if this line of `mountinfo` may hold memory cgroups.
@@ -91,6 +111,7 @@ mod tests {
     fn limit_with(memberships: &str, mounts: &str, files: &[(&str, &str)]) -> Option<usize> {
         let all = [&[("/proc/self/cgroup", memberships), ("/proc/self/mountinfo", mounts)], files].concat();
         cgroup_limit(|path| all.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| text.to_string()))
+            .map(|(bytes, _)| bytes)
     }
 
     #[test]
@@ -110,7 +131,14 @@ mod tests {
     }
 
     #[test]
+    fn version_2_tells_the_memory_of_sockets_among_its_statistics() {
+        let statistics =
+            |path: &Path| path.ends_with("memory.stat").then(|| "anon 1\nsock_throttled 2\nsock 4096\n".into());
+        assert_eq!(sockets_of(Path::new("/cg"), statistics), Some(4_096));
+    }
+
+    #[test]
     fn this_process_has_a_limit_above_its_use() {
-        assert!(limit().unwrap().bytes > anonymous_bytes().unwrap_or(1 << 20));
+        assert!(limit().unwrap().bytes > used_bytes().unwrap_or(1 << 20));
     }
 }

@@ -6,6 +6,7 @@ pub use crate::simulated::sockets::{TcpListener, TcpStream};
 pub use tokio::net::{TcpListener, TcpStream};
 
 use super::clock;
+use super::os::{Os, OsCalls};
 use super::simulated::if_simulated;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -62,6 +63,24 @@ pub async fn dial_address(address: SocketAddr, timeout: Duration) -> io::Result<
     })??;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+/// Bounds the bytes that the kernel keeps for a stalled connection. Bytes in flight do not count as unsent, so that
+/// bound does not slow a long link. The kernel tunes the receive buffer itself unless it is given a size.
+pub fn limit_buffers(stream: &TcpStream, unsent_bytes: usize, receive_bytes: Option<usize>) -> io::Result<()> {
+    #[cfg(feature = "simulation")]
+    let TcpStream::Real(stream) = stream else { return Ok(()) };
+    let socket = socket2::SockRef::from(stream);
+    Os::limit_unsent(&socket, u32::try_from(unsent_bytes).unwrap_or(u32::MAX))?;
+    receive_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))
+}
+
+/// Makes the close of this socket discard its unsent bytes. The kernel would otherwise keep them for minutes.
+pub(crate) fn discard_unsent(stream: &TcpStream) {
+    #[cfg(feature = "simulation")]
+    let TcpStream::Real(stream) = stream else { return };
+    // A socket that refuses this is broken, and holds nothing.
+    let _ = socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }
 
 /// Waits until the peer has ended the connection, or it broke. Bytes that the peer sends are dropped.

@@ -6,8 +6,10 @@ use highwater_broker::{BrokerError, Ended};
 use highwater_cli::options::name_and_value;
 use highwater_config::findings::Severity;
 use highwater_config::general::{DATA_THREADS, DATA_THREADS_MAX};
+use highwater_config::limits::MEMORY_MAX_BYTES;
 use highwater_config::node::NodeConfig;
 use highwater_config::sources::Loaded;
+use highwater_platform::memory;
 use highwater_platform::process;
 use highwater_telemetry::health::Health;
 use rustix::process::Pid;
@@ -16,6 +18,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
+/// A small pod on a large machine gets one data thread for this much memory. Each has buffers and an arena of its own.
+const DATA_THREAD_BYTES: usize = 64 << 20;
 const EXIT_CONFIGURATION: u8 = 2;
 /// The code that shells show for an interrupted program.
 const EXIT_AT_ONCE: i32 = 130;
@@ -81,7 +85,12 @@ pub(crate) fn run(serve: Serve) -> ExitCode {
     let Some(config) = configuration(&serve) else { return ExitCode::from(EXIT_CONFIGURATION) };
     let workers = match config.kafka.get(DATA_THREADS) {
         threads @ 1.. => threads,
-        _ => std::thread::available_parallelism().map_or(DATA_THREADS_MAX, |cores| cores.get().min(DATA_THREADS_MAX)),
+        _ => {
+            let limits = [config.kafka.get(MEMORY_MAX_BYTES), memory::limit().ok().map(|limit| limit.bytes)];
+            let affordable = limits.into_iter().flatten().map(|bytes| (bytes / DATA_THREAD_BYTES).max(2));
+            let cores = std::thread::available_parallelism().map(usize::from);
+            affordable.chain(cores).fold(DATA_THREADS_MAX, usize::min)
+        }
     };
     highwater_platform::threads::lanes::set_for(workers);
     let runtime =

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 /// The most buckets of single clients. Clients choose their ids, so they could otherwise fill the memory.
 const BUCKETS_MAX: usize = 100_000;
+/// A small node has one bucket for this much of its memory.
+const NODE_BYTES_PER_BUCKET: usize = 16 << 10;
 /// How often empty buckets are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait. A throttled client does not learn that its quota was raised, so it must come back.
@@ -98,7 +100,8 @@ impl Buckets {
     }
 
     fn key(&self, limit: &Limit) -> u64 {
-        let has_own = self.buckets.len() < BUCKETS_MAX || self.buckets.contains_key(&limit.bucket);
+        let buckets_max = BUCKETS_MAX.min(highwater_budget::node::limit().bytes / NODE_BYTES_PER_BUCKET);
+        let has_own = self.buckets.len() < buckets_max || self.buckets.contains_key(&limit.bucket);
         if has_own { limit.bucket } else { limit.shared_bucket }
     }
 

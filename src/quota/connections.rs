@@ -28,6 +28,8 @@ pub enum Refusal {
     TooMany(usize),
     #[error("its address may open only {0} connections a second; see its quota connection_creation_rate")]
     TooFast(f64),
+    #[error(transparent)]
+    NoPlace(#[from] super::places::NoPlace),
 }
 
 /// The limits in force for a new connection.

@@ -19,4 +19,5 @@ pub mod counts;
 pub mod entity;
 pub mod kind;
 pub mod overrides;
+pub mod places;
 mod precedence;

@@ -11,6 +11,7 @@ use super::window::Window;
 use flate2::bufread::MultiGzDecoder;
 use std::cell::Cell;
 use std::io::Read;
+use std::sync::Mutex;
 use zstd::zstd_safe::{DCtx, MAGIC_SKIPPABLE_MASK, MAGIC_SKIPPABLE_START, MAGICNUMBER, find_frame_compressed_size};
 
 /// The first bytes of `xerial`'s snappy streams, which Java clients write and expect. Two version numbers follow.
@@ -23,10 +24,14 @@ const SNAPPY_RATIO_MAX: usize = 22;
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// Bytes that gzip and zstd are asked for at a time.
 const PIECE_BYTES: usize = 64 << 10;
-/// A thread keeps buffers up to this size for its next batch. The largest blocks of lz4 fit.
+/// Buffers up to this size are kept for the next batch. The largest blocks of lz4 fit.
 const KEPT_BYTES_MAX: usize = 5 << 20;
+/// A thread keeps buffers up to this size for itself. Blocking threads are many, and each decompresses now and then.
+const OWN_BYTES_MAX: usize = 256 << 10;
+/// All threads together keep this many bytes of larger buffers.
+const SHARED_BYTES_MAX: usize = 8 << 20;
 
-/// Buffers that a thread keeps from one batch to the next.
+/// Buffers that are kept from one batch to the next.
 #[derive(Default)]
 pub(super) struct Scratch {
     pub window: Window,
@@ -34,13 +39,15 @@ pub(super) struct Scratch {
 }
 
 thread_local! {
-    static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
+    static SCRATCH: Cell<Option<Scratch>> = const { Cell::new(None) };
 }
+
+static SHARED: Mutex<Vec<Scratch>> = Mutex::new(Vec::new());
 
 impl Scratch {
     /// Runs `work` with this thread's buffers.
     pub(crate) fn with<T>(work: impl FnOnce(&mut Scratch) -> T) -> T {
-        let mut scratch = SCRATCH.take().unwrap_or_default();
+        let mut scratch = SCRATCH.take().or_else(|| SHARED.lock().ok()?.pop()).unwrap_or_default();
         let done = work(&mut scratch);
         scratch.window.clear();
         if scratch.window.buffer_bytes() > KEPT_BYTES_MAX {
@@ -49,8 +56,18 @@ impl Scratch {
         if scratch.zstd.as_ref().is_some_and(|context| context.sizeof() > KEPT_BYTES_MAX) {
             scratch.zstd = None;
         }
-        SCRATCH.set(Some(scratch));
+        if scratch.bytes() <= OWN_BYTES_MAX {
+            SCRATCH.set(Some(scratch));
+        } else if let Ok(mut shared) = SHARED.lock()
+            && shared.iter().chain([&scratch]).map(Scratch::bytes).sum::<usize>() <= SHARED_BYTES_MAX
+        {
+            shared.push(scratch);
+        }
         done
+    }
+
+    fn bytes(&self) -> usize {
+        self.window.buffer_bytes() + self.zstd.as_ref().map_or(0, DCtx::sizeof)
     }
 
     /// Returns a decoder of `bytes`, and the window that it fills.
@@ -199,15 +216,16 @@ mod tests {
             let packed = compress(Compression::Snappy, &vec![7; bytes]).unwrap();
             let raw = snap::raw::Encoder::new().compress_vec(&vec![7; bytes]).unwrap();
             for packed in [packed, raw] {
+                SCRATCH.set(Some(Scratch::default()));
                 Scratch::with(|scratch| {
                     let (mut decoder, window) = scratch.decode(Compression::Snappy, &packed, usize::MAX).unwrap();
                     while decoder.fill(window).unwrap() {}
                     assert_eq!(window.unread().len(), bytes);
                 });
             }
-            Scratch::with(|scratch| scratch.window.buffer_bytes())
+            SCRATCH.take().map_or(0, |scratch| scratch.bytes())
         };
         assert_eq!(kept(100_000), 100_000);
-        assert_eq!(kept(KEPT_BYTES_MAX + 1), 0);
+        assert_eq!(kept(OWN_BYTES_MAX + 1), 0);
     }
 }

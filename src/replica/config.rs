@@ -16,6 +16,8 @@ pub struct ReplicaConfig {
     pub(crate) lag_time_max: Duration,
     /// The most bytes that one fetch may bring: in all, and for one partition.
     pub(crate) fetch_bytes_max: usize,
+    /// Whether `fetch_bytes_max` holds even if the node's memory for replication is smaller.
+    pub(crate) is_fetch_bytes_given: bool,
     pub(crate) fetch_partition_bytes_max: usize,
     pub(crate) fetch_wait_max: Duration,
     pub(crate) retention_check_interval: Duration,
@@ -40,6 +42,7 @@ impl ReplicaConfig {
         ReplicaConfig {
             lag_time_max: configs.get(storage::REPLICA_LAG_TIME_MAX),
             fetch_bytes_max: configs.get(storage::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            is_fetch_bytes_given: configs.explicit(storage::REPLICA_FETCH_RESPONSE_MAX_BYTES).is_some(),
             fetch_partition_bytes_max: configs.get(storage::REPLICA_FETCH_MAX_BYTES),
             fetch_wait_max: configs.get(storage::REPLICA_FETCH_WAIT_MAX),
             retention_check_interval: configs.get(storage::RETENTION_CHECK_INTERVAL),

@@ -1,18 +1,18 @@
 //! Reads frames: a 4-byte length, then that many bytes.
 //!
 //! ```text
-//! idle: at most 8 KiB to read into ─▶ length known ─▶ buffer grows with what arrived ─▶ split off as `Bytes`
+//! idle: no buffer ─▶ 8 KiB ─▶ length known ─▶ buffer grows with what arrived ─▶ split off as `Bytes`
 //! ```
 
 use bytes::{BufMut, Bytes, BytesMut};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Buffer size of an idle connection. It takes many small requests at once, yet 10,000 connections cost only 80 MB.
+/// Size of the buffer for a new frame. It takes many small requests at once.
 const IDLE_BYTES: usize = 8 * 1024;
 
 /// How far the buffer may run ahead of the bytes that arrived, for a peer that has not yet sent a large frame.
@@ -46,6 +46,17 @@ pub struct FrameLimits {
     pub frame_deadline: Duration,
     /// How long the peer may be silent between frames; `None` means without limit.
     pub idle: Option<Duration>,
+}
+
+/// The start of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct FrameHead {
+    /// The bytes of the frame, without its length field.
+    pub length: usize,
+    /// −1 if the frame is too short to have one.
+    pub api_key: i16,
+    /// Whether the frame is small, and has arrived whole.
+    pub is_whole: bool,
 }
 
 /// Reads frames off a stream.
@@ -88,6 +99,33 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 };
             }
         }
+    }
+
+    /// Reads until the next frame is whole or fills the smallest buffer. Returns false if the peer closed the
+    /// connection between frames. Cancel-safe.
+    pub async fn read_head(&mut self) -> Result<bool, FrameError> {
+        while self.head()?.is_none() {
+            let wanted = (4 + self.announced()?.unwrap_or(0)).min(IDLE_BYTES);
+            if self.fill(wanted).await? == 0 {
+                return if self.buffer.is_empty() { Ok(false) } else { Err(FrameError::Truncated(self.buffer.len())) };
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the head of the next frame, once [`FrameReader::read_head`] has nothing more to wait for.
+    pub fn head(&self) -> Result<Option<FrameHead>, FrameError> {
+        let length = self.announced()?.filter(|length| self.buffer.len() >= (4 + length).min(IDLE_BYTES));
+        Ok(length.map(|length| {
+            let api_key =
+                self.buffer[4..].first_chunk().filter(|_| length >= 2).map_or(-1, |key| i16::from_be_bytes(*key));
+            FrameHead { length, api_key, is_whole: self.buffer.len() >= 4 + length }
+        }))
+    }
+
+    /// Returns the bytes that were read and not yet taken as a frame.
+    pub fn arrived_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
     /// Returns a whole frame if one has already arrived. Never waits.
@@ -136,7 +174,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads once. The frame at the front takes `wanted` bytes, including its length field.
     async fn fill(&mut self, wanted: usize) -> Result<usize, FrameError> {
-        self.make_room(wanted);
+        if !self.buffer.is_empty() {
+            self.make_room(wanted);
+        }
         // A large frame takes exactly its own bytes, so that the head of the next one need not be copied.
         let room = if wanted > STEP_BYTES { wanted - self.buffer.len() } else { usize::MAX };
         let deadline = if !self.buffer.is_empty() {
@@ -148,8 +188,17 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         } else {
             None
         };
-        let mut target = (&mut self.buffer).limit(room);
-        let read = self.reader.read_buf(&mut target);
+        let read = poll_fn(|cx| {
+            if self.buffer.is_empty() {
+                self.buffer = BytesMut::with_capacity(IDLE_BYTES);
+            }
+            let read = pin!(self.reader.read_buf(&mut (&mut self.buffer).limit(room))).poll(cx);
+            if self.buffer.is_empty() {
+                // Most connections wait most of the time.
+                self.buffer = BytesMut::new();
+            }
+            read
+        });
         let count = within(&mut self.timer, deadline, read).await??;
         if self.begun.is_none() && count > 0 {
             self.begun = Some(Instant::now());

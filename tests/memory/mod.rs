@@ -1,3 +1,4 @@
 //! A node keeps within its memory and its descriptors, also when it is old and crowded.
 
+mod crowds;
 mod features;

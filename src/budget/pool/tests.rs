@@ -41,7 +41,7 @@ fn a_cancelled_wait_lets_the_next_one_go() {
 #[test]
 fn work_beyond_the_limit_runs_alone() {
     let pool = Pool::new(Share::Decoding, 100);
-    let (held, mut huge) = (pool.charge(1), pool.lease(500).boxed());
+    let (held, mut huge) = (pool.charge(26), pool.lease(500).boxed());
     assert!((&mut huge).now_or_never().is_none());
     drop(held);
     let _huge = huge.now_or_never().unwrap();

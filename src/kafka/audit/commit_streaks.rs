@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 const AUDITED_MAX: u32 = 3;
 /// A pause of this length ends a streak.
 const PAUSE: Duration = Duration::from_secs(600);
-/// A full table is emptied, and all streaks begin again.
-const STREAKS_MAX: usize = 100_000;
 
 #[derive(Default)]
 pub struct CommitStreaks {
@@ -28,7 +26,8 @@ impl CommitStreaks {
     pub(crate) fn admit(&self, connection: u64, group: &str, now: Instant) -> bool {
         let key = self.hasher.hash_one((connection, group));
         let mut streaks = self.streaks.lock();
-        if streaks.len() >= STREAKS_MAX {
+        if streaks.len() >= crate::memory::memo_entries_max() {
+            // All streaks begin again.
             streaks.clear();
         }
         let (count, last) = streaks.entry(key).or_insert((0, now));

@@ -1,9 +1,10 @@
 use super::*;
-use crate::reply::Reply;
+use crate::reply::postponed::DroppedRun;
+use crate::reply::{Reply, samples};
 use bytes::{BufMut, BytesMut};
 use highwater_telemetry::traffic::clients::ConnectionTraffic;
 use std::collections::HashMap;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf};
 use tokio::sync::{mpsc, oneshot};
 
 const LIMITS: FrameLimits = FrameLimits { size_max: 1 << 20, frame_deadline: Duration::from_secs(5), idle: None };
@@ -24,10 +25,38 @@ fn answer(correlation_id: i32) -> Outcome {
     Outcome::Reply(Reply::of(Bytes::copy_from_slice(&correlation_id.to_be_bytes())))
 }
 
-fn with_timers(throttle: Arc<ThrottleState>, reply_bytes: Arc<Budget>) -> Shared {
+/// Serves a connection. Its dropped records come back from `samples::log(20, 50_000)`.
+fn spawn<W: AsyncWrite + Unpin + Send + 'static>(
+    (frames, writer): (FrameReader<ReadHalf<DuplexStream>>, W),
+    start: Starter,
+    (throttle, pools): (Arc<ThrottleState>, Pools),
+    unread_max: Duration,
+    stop: watch::Receiver<bool>,
+) -> tokio::task::JoinHandle<Result<(), CloseReason>> {
     let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
     let timers = RequestTimers::new(ConnectionTraffic::new(peer.ip(), true), Arc::default(), peer, false);
-    Shared { throttle, reply_bytes, timers, holds_records: Box::new(|| false) }
+    let responses = pools.responses.clone();
+    let reload = move |run: DroppedRun| {
+        let responses = responses.clone();
+        async move { Some((samples::read(&samples::log(20, 50_000), run), responses.lease(run.bytes).await)) }.boxed()
+    };
+    let sender = Sender::new(writer, pools.clone(), Box::new(reload), unread_max);
+    let (note_memory, holds_records) = (Box::new(|_| ()), Box::new(|| false));
+    let shared = Shared { throttle, pools, timers, activity: Arc::default(), note_memory, holds_records };
+    tokio::spawn(async move { Connection::new(frames, sender, start, shared).serve(stop).await })
+}
+
+async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(20), future).await.expect("the wait ends")
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    soon(async {
+        while !condition() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
 }
 
 /// A served connection whose requests wait until the test lets them go on.
@@ -37,7 +66,7 @@ struct Harness {
     waiting: HashMap<i32, oneshot::Sender<Outcome>>,
     stop: watch::Sender<bool>,
     task: tokio::task::JoinHandle<Result<(), CloseReason>>,
-    budget: Arc<Budget>,
+    pools: Pools,
 }
 
 impl Harness {
@@ -51,7 +80,7 @@ impl Harness {
         let (reader, writer) = tokio::io::split(far);
         let (tell, started) = mpsc::unbounded_channel();
         let (stop, stopped) = watch::channel(false);
-        let budget = Budget::new(1 << 20);
+        let pools = Pools::with_limit(1 << 20);
         let start: Starter = Box::new(move |header, _| {
             let (id, tell) = (header.correlation_id, tell.clone());
             let begin = move || {
@@ -64,16 +93,9 @@ impl Harness {
                 None => begin(),
             })
         });
-        let frames = FrameReader::new(CountedReader::new(reader, budget.clone()), LIMITS);
-        let task = tokio::spawn(serve(
-            frames,
-            writer,
-            start,
-            with_timers(Arc::default(), Budget::new(1 << 30)),
-            unread_max,
-            stopped,
-        ));
-        Harness { near, started, waiting: HashMap::new(), stop, task, budget }
+        let socket = (FrameReader::new(reader, LIMITS), writer);
+        let task = spawn(socket, start, (Arc::default(), pools.clone()), unread_max, stopped);
+        Harness { near, started, waiting: HashMap::new(), stop, task, pools }
     }
 
     async fn send(&mut self, key: i16, correlation_id: i32) {
@@ -112,7 +134,7 @@ async fn produces_overlap_and_replies_keep_the_order() {
     for id in 1..=3 {
         assert_eq!(harness.reply().await, id);
     }
-    assert_eq!(harness.budget.available(), 1 << 20, "nothing is counted when nothing is there");
+    assert_eq!(harness.pools.requests.available(), 1 << 20, "nothing is counted when nothing is there");
 }
 
 /// A produce begins later like this while its records are decompressed on another thread.
@@ -225,20 +247,62 @@ async fn a_peer_that_reads_nothing_is_cut_off() {
     assert!(matches!(closed, CloseReason::NotReading(_)), "{closed}");
 }
 
+fn large_produce(correlation_id: i32) -> Vec<u8> {
+    let mut frame = request(PRODUCE, correlation_id);
+    frame.resize(60_004, 0);
+    frame[..4].copy_from_slice(&60_000u32.to_be_bytes());
+    frame
+}
+
 #[tokio::test]
-async fn half_read_requests_are_bounded_over_all_connections() {
-    let budget = Budget::new(UNREAD_BYTES_FREE + 1000);
-    let others = budget.lease(2_000);
-    let bytes = vec![0; UNREAD_BYTES_FREE + 5_000];
-    let mut reader = CountedReader::new(&bytes[..], budget.clone());
-    let mut sink = Vec::new();
-    let error = reader.read_to_end(&mut sink).await.unwrap_err();
-    assert_eq!(error.kind(), io::ErrorKind::OutOfMemory);
-    assert!(sink.len() >= UNREAD_BYTES_FREE, "the bytes that every connection may hold were read");
-    drop(reader.frame_done(usize::MAX));
-    assert!(reader.read(&mut [0; 10]).await.is_ok(), "a connection reads on once its frame is complete");
-    drop((reader, others));
-    assert_eq!(budget.available(), UNREAD_BYTES_FREE + 1000);
+async fn a_large_request_waits_for_memory_and_small_ones_pass() {
+    let mut harness = Harness::new();
+    let others = harness.pools.requests.charge(1 << 20);
+    harness.send(PRODUCE, 1).await;
+    harness.near.write_all(&large_produce(2)).await.unwrap();
+    assert_eq!(harness.begun().await, 1);
+    until(|| harness.pools.requests.waiting() == 1).await;
+    harness.finish(1, answer(1));
+    assert_eq!(harness.reply().await, 1);
+    assert!(harness.started.try_recv().is_err());
+    drop(others);
+    assert_eq!(harness.begun().await, 2);
+    assert!(harness.pools.requests.used() < COVERED_BYTES, "an appended produce holds no records");
+}
+
+#[tokio::test]
+async fn half_a_request_gives_its_memory_to_others_that_wait() {
+    let mut harness = Harness::new();
+    let _others = harness.pools.requests.charge(900_000);
+    harness.near.write_all(&large_produce(1)[..50_000]).await.unwrap();
+    until(|| harness.pools.requests.used() == 960_000).await;
+    drop(soon(harness.pools.requests.lease(100_000)).await);
+    assert!(matches!(harness.task.await.unwrap(), Err(CloseReason::SlowInShortage(_))));
+}
+
+#[tokio::test]
+async fn unread_records_give_their_memory_to_others_and_still_arrive_whole() {
+    let mut harness = Harness::new();
+    harness.send(apis::FETCH, 1).await;
+    harness.begun().await;
+    let reply = samples::reply_with(&samples::log(20, 50_000), &harness.pools);
+    let expected = Vec::from_iter(reply.segments.clone()).concat();
+    harness.finish(1, Outcome::Reply(reply));
+    drop(soon(harness.pools.responses.lease(1 << 20)).await);
+    let mut read = vec![0; expected.len()];
+    soon(harness.near.read_exact(&mut read)).await.unwrap();
+    assert!(read == expected);
+}
+
+#[tokio::test]
+async fn an_unread_listing_ends_its_connection_while_others_wait_for_memory() {
+    let mut harness = Harness::new();
+    harness.send(METADATA, 1).await;
+    harness.begun().await;
+    harness.finish(1, Outcome::Reply(Reply::of(vec![0; 900_000].into())));
+    until(|| harness.pools.handlers.used() == 900_000).await;
+    drop(soon(harness.pools.handlers.lease(500_000)).await);
+    assert!(matches!(harness.task.await.unwrap(), Err(CloseReason::SlowInShortage(_))));
 }
 
 /// Serves a connection that answers at once, through a writer that buffers as TLS does. Each request mutes it.
@@ -251,15 +315,8 @@ fn serve_buffered(mute: Duration, limits: FrameLimits) -> (DuplexStream, watch::
         shared.mute.raise_to(mute);
         Ok(Started::Ready(Outcome::Reply(Reply::of(vec![0; 1_000].into()))))
     });
-    let frames = FrameReader::new(CountedReader::new(reader, Budget::new(1 << 20)), limits);
-    tokio::spawn(serve(
-        frames,
-        tokio::io::BufWriter::new(writer),
-        start,
-        with_timers(throttle, Budget::new(0)),
-        WRITE_DEADLINE,
-        stopped,
-    ));
+    let socket = (FrameReader::new(reader, limits), tokio::io::BufWriter::new(writer));
+    spawn(socket, start, (throttle, Pools::with_limit(1 << 20)), WRITE_DEADLINE, stopped);
     (near, stop)
 }
 

@@ -299,6 +299,10 @@ fn read_from(
     }
     let whole = whole_batches::find(&bytes, limits.upper, view, limits.checks_all)?;
     bytes.truncate(whole.bytes);
+    if whole.bytes < length / 4 * 3 && bytes.is_unique() {
+        // The reader's lease covers only the batches, so the rest of the buffer goes back.
+        bytes = Vec::from(bytes).into_boxed_slice().into();
+    }
     let rest = if whole.reached_upper {
         Remaining::Nothing
     } else if whole.bytes as u64 == there {

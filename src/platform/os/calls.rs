@@ -30,6 +30,9 @@ pub(crate) trait OsCalls {
     /// Returns a text that changes when the machine starts again.
     fn boot_id() -> io::Result<String>;
 
+    /// Makes writes wait while the socket has this many bytes that it could not send yet, if the system can do that.
+    fn limit_unsent(socket: &socket2::Socket, bytes: u32) -> io::Result<()>;
+
     /// Returns the bytes of RAM that the machine has.
     fn machine_memory() -> io::Result<usize>;
     fn usage() -> io::Result<Usage>;

@@ -54,6 +54,10 @@ impl OsCalls for Linux {
         Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_string())
     }
 
+    fn limit_unsent(socket: &socket2::Socket, bytes: u32) -> io::Result<()> {
+        socket.set_tcp_notsent_lowat(bytes)
+    }
+
     fn machine_memory() -> io::Result<usize> {
         let machine = rustix::system::sysinfo();
         Ok((machine.totalram as usize).saturating_mul(machine.mem_unit as usize))

@@ -58,6 +58,10 @@ impl OsCalls for Portable {
         if id.is_empty() { Err(io::Error::other(format!("sysctl does not know {BOOT_ID}"))) } else { Ok(id) }
     }
 
+    fn limit_unsent(_: &socket2::Socket, _: u32) -> io::Result<()> {
+        Ok(())
+    }
+
     fn machine_memory() -> io::Result<usize> {
         let number = |program, arguments| output_of(program, arguments)?.parse::<usize>().map_err(io::Error::other);
         number("sysctl", &["-n", "hw.memsize"])

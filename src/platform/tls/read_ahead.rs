@@ -11,29 +11,30 @@ const BUFFER_BYTES: usize = 128 << 10;
 
 /// A socket that reads ahead while much data arrives. It holds no buffer while it waits.
 pub(crate) struct ReadAhead {
-    socket: TcpStream,
+    pub(crate) socket: TcpStream,
     buffer: Vec<u8>,
     /// Bytes of `buffer` that the reader has taken.
     taken: usize,
-    is_enabled: bool,
+    /// The size of the buffer while there is one; 0 until it is allowed.
+    buffer_bytes: usize,
     /// Whether the last read filled the reader's own buffer, so that more data is likely there.
     expects_more: bool,
 }
 
 impl ReadAhead {
     pub(crate) fn new(socket: TcpStream) -> ReadAhead {
-        ReadAhead { socket, buffer: Vec::new(), taken: 0, is_enabled: false, expects_more: false }
+        ReadAhead { socket, buffer: Vec::new(), taken: 0, buffer_bytes: 0, expects_more: false }
     }
 
     /// Allows the buffer. To be called after the handshake.
-    pub(crate) fn enable(&mut self) {
-        self.is_enabled = true;
+    pub(crate) fn enable(&mut self, bytes_max: usize) {
+        self.buffer_bytes = bytes_max.min(BUFFER_BYTES);
     }
 
     fn poll_refill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.taken = 0;
         self.buffer.clear();
-        self.buffer.reserve_exact(BUFFER_BYTES);
+        self.buffer.reserve_exact(self.buffer_bytes);
         let read = pin!(self.socket.read_buf(&mut self.buffer)).poll(cx);
         if self.buffer.is_empty() {
             (self.buffer, self.expects_more) = (Vec::new(), false);
@@ -47,7 +48,7 @@ impl AsyncRead for ReadAhead {
         let this = self.get_mut();
         if !this.expects_more {
             ready!(Pin::new(&mut this.socket).poll_read(cx, into))?;
-            this.expects_more = this.is_enabled && into.remaining() == 0;
+            this.expects_more = this.buffer_bytes > 0 && into.remaining() == 0;
             return Poll::Ready(Ok(()));
         }
         if this.taken == this.buffer.len() {
@@ -107,7 +108,7 @@ mod tests {
             assert_eq!(reader.buffer.capacity(), capacity);
             assert!(reader.read_u8().now_or_never().is_none());
             assert_eq!(reader.buffer.capacity(), 0);
-            reader.enable();
+            reader.enable(BUFFER_BYTES);
         }
     }
 }

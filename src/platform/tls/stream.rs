@@ -2,7 +2,7 @@
 
 use super::error::explain_io;
 use super::read_ahead::ReadAhead;
-use crate::network::TcpStream;
+use crate::network::{self, TcpStream};
 use rustls::pki_types::CertificateDer;
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -74,14 +74,29 @@ impl Stream {
         }
     }
 
-    pub(super) fn encrypted(mut tls: TlsStream<ReadAhead>, address: SocketAddr, recheck: Option<Recheck>) -> Stream {
-        tls.get_mut().0.enable();
-        match &mut tls {
-            TlsStream::Client(tls) => tls.get_mut().1.set_buffer_limit(Some(UNSENT_BYTES_MAX)),
-            TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(Some(UNSENT_BYTES_MAX)),
-        }
+    pub(super) fn encrypted(tls: TlsStream<ReadAhead>, address: SocketAddr, recheck: Option<Recheck>) -> Stream {
         let peer = Peer { address, certificates: tls.get_ref().1.peer_certificates().unwrap_or_default().into() };
-        Stream { transport: Transport::Tls(Box::new(Encrypted { tls, failure: None })), peer, recheck }
+        let mut new = Stream { transport: Transport::Tls(Box::new(Encrypted { tls, failure: None })), peer, recheck };
+        new.limit_buffers(UNSENT_BYTES_MAX);
+        new
+    }
+
+    /// Bounds the encrypted bytes that wait in this process, in each direction.
+    pub fn limit_buffers(&mut self, bytes: usize) {
+        let Transport::Tls(encrypted) = &mut self.transport else { return };
+        encrypted.tls.get_mut().0.enable(bytes);
+        match &mut encrypted.tls {
+            TlsStream::Client(tls) => tls.get_mut().1.set_buffer_limit(Some(bytes)),
+            TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(Some(bytes)),
+        }
+    }
+
+    /// Closes the connection, and frees the kernel's buffers at once.
+    pub fn reset(self) {
+        network::discard_unsent(match &self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(encrypted) => &encrypted.tls.get_ref().0.socket,
+        });
     }
 
     pub fn peer(&self) -> Peer {

@@ -7,6 +7,7 @@ use crate::network::TcpStream;
 use crate::threads::runtime::SideRuntime;
 use std::io;
 use std::net::SocketAddr;
+use tokio::task::JoinSet;
 
 /// A thread that runs until this is dropped. The sockets stay with the runtime that accepted them.
 pub struct HandshakeThread {
@@ -25,6 +26,9 @@ impl HandshakeThread {
         socket: TcpStream,
         peer: SocketAddr,
     ) -> Option<Result<Stream, HandshakeError>> {
-        self.runtime.run(async move { acceptor.try_accept(socket, peer).await }).await
+        // The set ends the handshake and closes its socket if the caller stops waiting.
+        let mut task = JoinSet::new();
+        task.spawn_on(async move { acceptor.try_accept(socket, peer).await }, self.runtime.handle());
+        task.join_next().await?.ok()
     }
 }

@@ -21,6 +21,8 @@ pub struct CanaryReport {
     pub peers_write_time: Option<Duration>,
     /// The recent starts of this node that followed a crash, in milliseconds since 1970.
     pub crashes_ms: Vec<i64>,
+    /// Whether the last run crashed while its memory was nearly used up.
+    pub lacked_memory: bool,
     /// Replaced only when its content changes.
     pub handicaps: Arc<Handicaps>,
     /// The time since the last judgement. It is counted in heartbeats, so a pause of the whole process adds nothing.

@@ -16,6 +16,7 @@ use crate::partition::flush::sync_all;
 use crate::request::{Fetched, Position};
 use crate::throttle;
 use bytes::Bytes;
+use highwater_budget::{Share, pool};
 use highwater_client::broker_name;
 use highwater_client::connection::Connection;
 use highwater_ids::*;
@@ -179,7 +180,8 @@ impl Fetcher {
                 response = call => match response {
                     Ok(response) => response,
                     Err(error) => {
-                        self.answer_bytes_max = (self.answer_bytes_max / 2).max(ANSWER_BYTES_MIN / usize::from(lanes::count()));
+                        let halved = self.answer_bytes_max.min(self.affordable_bytes()) / 2;
+                        self.answer_bytes_max = halved.max(ANSWER_BYTES_MIN / usize::from(lanes::count()));
                         let now = clock::now();
                         self.node.contacts.lost(self.leader, now);
                         // Before the timeout, the leader's machine has closed the connection.
@@ -208,6 +210,13 @@ impl Fetcher {
             self.raise_limit(&response, answered_at.saturating_duration_since(asked_at));
             self.take_response(session, response);
         }
+    }
+
+    /// Returns the largest response. All fetchers share half of the memory for replication, and leaders use the rest.
+    fn affordable_bytes(&self) -> usize {
+        let (config, leaders) = (&self.node.config, self.node.image.load().brokers.len().max(2) - 1);
+        let share = pool(Share::Replication).limit() / 2 / leaders / usize::from(lanes::count());
+        if config.is_fetch_bytes_given { config.fetch_bytes_max } else { config.fetch_bytes_max.min(share) }
     }
 
     fn leader_address(&self) -> Option<String> {
@@ -368,7 +377,7 @@ impl Fetcher {
         let config = &self.node.config;
         positions.into_iter().for_each(|(id, position)| session.insert(id, position));
         let partition = |position: &Position| encode(position, bytes(config.fetch_partition_bytes_max));
-        let answer_bytes_max = self.answer_bytes_max.min(config.fetch_bytes_max);
+        let answer_bytes_max = self.answer_bytes_max.min(self.affordable_bytes());
         let lane = (self.lane > 0 && session.is_new()).then(|| (FETCH_LANE_TAG, Bytes::from(vec![self.lane])));
         session
             .next_request(|topic, _| FetchTopic::default().with_topic_id(topic.0), partition)
@@ -389,7 +398,7 @@ impl Fetcher {
         let bytes: usize = records.map(Bytes::len).sum();
         if bytes >= self.answer_bytes_max / 2 && took < ANSWER_TIMEOUT / 2 {
             let raised = self.answer_bytes_max + self.answer_bytes_max / 4;
-            self.answer_bytes_max = raised.min(self.node.config.fetch_bytes_max);
+            self.answer_bytes_max = raised.min(self.affordable_bytes());
         }
     }
 

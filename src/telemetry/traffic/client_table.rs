@@ -40,6 +40,8 @@ pub struct ClientTraffic {
 pub struct ClientCounts {
     pub flow: Flow,
     pub requests: u64,
+    /// Requests for a producer id or a coordinator. Producers and groups outlive the client's connections.
+    pub starts: u64,
     /// The time for which quotas muted the client's connections.
     pub throttle_ms: u64,
     /// At most [`TOPICS_MAX`]. For a client with more topics, the bytes are lower bounds.
@@ -57,7 +59,7 @@ pub struct ClientTopic {
 
 impl ClientCounts {
     pub(super) fn is_empty(&self) -> bool {
-        self.requests == 0 && self.throttle_ms == 0 && self.flow == Flow::default()
+        self.requests == 0 && self.starts == 0 && self.throttle_ms == 0 && self.flow == Flow::default()
     }
 
     /// Adds bytes of a topic. Returns false if the topic is new and the list is full.
@@ -76,6 +78,7 @@ impl ClientCounts {
     fn add(&mut self, more: &ClientCounts) {
         self.flow += more.flow;
         self.requests += more.requests;
+        self.starts += more.starts;
         self.throttle_ms += more.throttle_ms;
         for topic in &more.topics {
             if self.add_topic(*topic) {

@@ -34,6 +34,38 @@ pub fn read() -> Vec<ClientTraffic> {
     clients
 }
 
+/// The open connections of one client, and the memory that they hold.
+#[derive(Clone, Debug)]
+pub struct ClientMemory {
+    pub key: ClientKey,
+    pub host: IpAddr,
+    pub connections: u64,
+    pub bytes: u64,
+}
+
+/// Returns the clients that hold the most memory, the largest first. Visits every open connection.
+pub fn largest_in_memory(count: usize) -> Vec<ClientMemory> {
+    let connections: Vec<_> = CONNECTIONS.lock().values().filter_map(Weak::upgrade).collect();
+    let mut sums: BTreeMap<(ClientKey, IpAddr), (u64, u64)> = BTreeMap::new();
+    for connection in connections {
+        let sum = sums.entry((connection.client(), connection.host)).or_default();
+        *sum = (sum.0 + 1, sum.1 + connection.memory_bytes.load(Relaxed));
+    }
+    let client = |((key, host), (connections, bytes))| ClientMemory { key, host, connections, bytes };
+    let mut clients: Vec<_> = sums.into_iter().map(client).collect();
+    clients.sort_by_key(|client| std::cmp::Reverse(client.bytes));
+    clients.truncate(count);
+    clients
+}
+
+/// Returns the clients of the table that have started the most producers and consumers, the largest number first.
+pub fn with_most_starts(count: usize) -> Vec<ClientTraffic> {
+    let table = TABLE.lock();
+    let mut clients: Vec<_> = table.clients().filter(|client| client.counts.starts > 0).collect();
+    clients.sort_by_key(|client| std::cmp::Reverse(client.counts.starts));
+    clients.into_iter().take(count).cloned().collect()
+}
+
 /// The counts of one connection that are not in the table yet.
 #[derive(Debug)]
 pub struct ConnectionTraffic {
@@ -42,6 +74,7 @@ pub struct ConnectionTraffic {
     host: IpAddr,
     /// The name and the version of the client's software (KIP-511).
     software: OnceLock<(String, String)>,
+    memory_bytes: AtomicU64,
     pending: Mutex<Pending>,
 }
 
@@ -60,6 +93,7 @@ impl ConnectionTraffic {
             number,
             host: host.to_canonical(),
             software: OnceLock::new(),
+            memory_bytes: AtomicU64::new(0),
             pending: Mutex::default(),
         });
         if let Some(number) = number {
@@ -102,6 +136,16 @@ impl ConnectionTraffic {
         counts.flow += flow;
         // The list is emptied by each reader, and the busiest topics are the likeliest to get in first.
         counts.add_topic(ClientTopic { id: partition.topic, bytes_in: flow.bytes_in, bytes_out: flow.bytes_out });
+    }
+
+    /// Notes the memory of the connection, its requests and its unwritten responses.
+    pub fn set_memory(&self, bytes: usize) {
+        self.memory_bytes.store(bytes as u64, Relaxed);
+    }
+
+    /// Counts a request with which the client begins a producer, or looks for the coordinator of a group.
+    pub fn add_start(&self) {
+        self.pending.lock().counts.starts += 1;
     }
 
     pub fn add_throttle(&self, time_ms: u64) {

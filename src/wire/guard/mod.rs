@@ -12,7 +12,5 @@
 mod tests;
 mod walk;
 
-#[cfg(test)]
-pub(crate) use walk::REQUEST_ELEMENTS_MAX;
 pub(crate) use walk::find_throttle_time;
-pub use walk::{GuardError, check_request, check_response};
+pub use walk::{GuardError, REQUEST_ELEMENTS_MAX, check_request, check_response, count_elements};

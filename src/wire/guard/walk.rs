@@ -5,7 +5,7 @@ use crate::layout::{Field, Kind};
 
 /// The most array elements and tagged fields that one request may hold in all. The largest decoded element takes a
 /// few hundred bytes, so the decoder allocates at most tens of MiB for one request.
-pub(crate) const REQUEST_ELEMENTS_MAX: usize = 200_000;
+pub const REQUEST_ELEMENTS_MAX: usize = 200_000;
 
 /// The same limit for a response. It is higher, because we chose the cluster that sends it, and Metadata of 100,000
 /// partitions must pass.
@@ -31,10 +31,17 @@ pub enum GuardError {
 
 /// Checks that `body`, which follows the request header, is safe to decode.
 pub fn check_request(key: i16, version: i16, body: &[u8]) -> Result<(), GuardError> {
+    count_elements(key, version, body).map(drop)
+}
+
+/// Works like [`check_request`], and returns the number of array elements and tagged fields.
+pub fn count_elements(key: i16, version: i16, body: &[u8]) -> Result<usize, GuardError> {
     let api = served(key, version)?;
+    let mut walk = Walk::new(api, version, body, REQUEST_ELEMENTS_MAX);
     // Bytes after the last field are ignored, as in Kafka. librdkafka leaves three bytes behind a request for the
     // metadata of all topics.
-    Walk::new(api, version, body, REQUEST_ELEMENTS_MAX).fields(api.request)
+    walk.fields(api.request)?;
+    Ok(REQUEST_ELEMENTS_MAX - walk.elements_left)
 }
 
 /// Checks that `body`, which follows the response header, is safe to decode.

@@ -10,14 +10,21 @@ use super::patience::{HIGH_WATERMARK_LINGER, Patience, Wait};
 use super::reading::{Fetcher, Reading};
 use super::round::{FetchRound, FetchRules};
 use super::session::{DiskReadOutcome, Session};
-use crate::budget::Lease;
 use crate::context::RequestContext;
 use crate::disk_reads::NoResult;
+use crate::memory::{TURN, is_short, shortage};
+use highwater_budget::Lease;
 use highwater_platform::clock;
 use highwater_replica::watcher::Watcher;
 use std::future::pending;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+/// After a response with at most this many bytes of records, a consumer does not queue behind those that fetch more.
+const LITTLE_BYTES_MAX: usize = 32 << 10;
+/// How often a fetch without records looks whether other requests wait for its memory.
+const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Gathers the records of one fetch. It reads, and waits while there is not enough.
 pub(super) struct Gathering<'a> {
@@ -39,11 +46,13 @@ enum Wakeup {
 }
 
 impl Gathering<'_> {
-    /// Returns the records, and a lease of the reply budget for their bytes. Adds to `waited` the time in which the
+    /// Returns the records, and a lease for their bytes. Adds to `waited` the time in which the
     /// fetch waited on purpose, and not for the disk.
     pub(crate) async fn run(&self, session: &mut Session, waited: &mut Duration) -> (FetchRound, Lease) {
         let (services, rules) = (&self.context.services, self.rules);
-        let (mut round, mut held) = (FetchRound::new(rules), services.state.reply_bytes.lease(0));
+        let (pools, has_fetched_little) = (self.context.pools(), &self.context.throttle.has_fetched_little);
+        let mut held = pools.lease_records(rules.max_bytes, has_fetched_little.load(Relaxed)).await;
+        let mut round = FetchRound::new(rules);
         let mut reading = Reading::new(self.context, self.fetcher, rules.read_committed, self.rack.as_deref());
         if self.is_session_kept && session.watcher.is_none() {
             self.subscribe(session);
@@ -67,18 +76,26 @@ impl Gathering<'_> {
                     // A fetch outside of a session subscribes only when it must wait. It then reads again for changes
                     // in between.
                     self.subscribe(session);
+                    held.resize(rules.max_bytes.max(round.bytes()));
                     reading.read(&mut round, session, &hot).await;
                     continue;
                 }
                 Wait::Records { .. } | Wait::Linger { .. } => {}
             }
 
-            let wakeup = self.wait(wait, session).await;
+            let wakeup = self.wait(wait, session, &round).await;
             *waited += if matches!(wait, Wait::Disk { .. }) { Duration::ZERO } else { now.elapsed() };
 
             match (wakeup, wait) {
                 (Wakeup::Loaded(loaded), _) => reading.take_loaded(&mut round, session, loaded),
                 (Wakeup::Marked, _) | (Wakeup::TimeUp, Wait::Linger { .. }) => {
+                    if round.bytes() == 0 {
+                        held = pools.lease_records(rules.max_bytes, true).await;
+                    } else if pools.is_of_brokers || !is_short(&pools.responses) {
+                        held.resize(rules.max_bytes.max(round.bytes()));
+                    } else {
+                        break;
+                    }
                     let marked = session.take_marks();
                     reading.read(&mut round, session, &marked).await;
                     patience.note_marks();
@@ -90,13 +107,32 @@ impl Gathering<'_> {
 
         let behind = if rules.is_follower { 0 } else { round.bytes_behind() };
         if let Some(pause) = (behind > 0).then(|| services.state.catch_up.pause(behind, clock::now())).flatten() {
-            *waited += pause.saturating_sub(begun.elapsed());
-            sleep_until(begun + pause).await;
+            let paused_at = Instant::now();
+            if timeout_at(begun + pause, shortage(&pools.responses, TURN)).await.is_ok() {
+                // The consumer waits for the rest of the time without its records.
+                self.context.throttle.mute.raise_to(pause.saturating_sub(begun.elapsed()));
+            }
+            *waited += paused_at.elapsed();
         }
+        has_fetched_little.store(round.bytes() <= LITTLE_BYTES_MAX, Relaxed);
         (round, held)
     }
 
-    async fn wait(&self, wait: Wait, session: &mut Session) -> Wakeup {
+    async fn wait(&self, wait: Wait, session: &mut Session, round: &FetchRound) -> Wakeup {
+        // A fetch that has enough waits for the disk only briefly. If it gave way, its cold partitions would starve.
+        let is_brief = matches!(wait, Wait::Disk { .. }) && (round.bytes() == 0 || round.is_enough(session));
+        let (pools, has_records) = (self.context.pools(), round.bytes() > 0);
+        let must_give_way = async {
+            if pools.is_of_brokers || is_brief {
+                pending().await
+            } else if has_records {
+                shortage(&pools.responses, TURN).await;
+            } else if wait.until() > Instant::now() + PARKED_CHECK_INTERVAL {
+                shortage(&pools.handlers, PARKED_CHECK_INTERVAL).await;
+            } else {
+                pending().await
+            }
+        };
         let (pending_read, watcher) = (session.pending_read.as_mut(), session.watcher.as_deref());
         let loaded = async {
             match (wait, pending_read) {
@@ -120,6 +156,7 @@ impl Gathering<'_> {
             loaded = loaded => Wakeup::Loaded(loaded),
             () = marked => Wakeup::Marked,
             () = reach(wait.until()) => Wakeup::TimeUp,
+            () = must_give_way => Wakeup::TimeUp,
         }
     }
 

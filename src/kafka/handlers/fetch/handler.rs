@@ -6,20 +6,22 @@
 
 use super::counts;
 use super::gathering::Gathering;
-use super::reading::{Fetcher, WITH_RACK, allowance, missing_partition};
+use super::reading::{Fetcher, WITH_RACK, missing_partition};
 use super::round::{Failure, FetchRules, PartitionAnswer};
 use super::session::{FetchPosition, Session, TopicKey};
 use super::session_cache::{BorrowedSession, EPOCH_FIRST, EPOCH_NONE, SessionCache};
 use crate::audit::lines;
 use crate::authorize::fetch::FetchGate;
-use crate::budget::Lease;
 use crate::context::RequestContext;
 use crate::endpoints::{ListenerRef, NamedLeaders, newest_leader};
 use crate::errors::{self, Code};
+use crate::memory::{TURN, is_short};
 use crate::names::{is_valid_topic, text};
 use crate::reply::HandlerTiming;
+use crate::reply::postponed::RecordSource;
 use crate::throttle::Meter;
 use bytes::Bytes;
+use highwater_budget::Lease;
 use highwater_config::storage::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
@@ -86,16 +88,16 @@ pub(crate) async fn handle(
     context: &RequestContext,
     mut request: FetchRequest,
     timing: &mut HandlerTiming,
-) -> (FetchResponse, Lease) {
-    let state = &context.services.state;
-    let nothing = || state.reply_bytes.lease(0);
+) -> (FetchResponse, Lease, Vec<RecordSource>) {
+    let (state, pools) = (&context.services.state, context.pools());
+    let without_records = |response| (response, pools.responses.charge(0), Vec::new());
     let fetcher = fetcher(context.version, &request);
     // Followers and consumers use different listeners: a client must not forge a follower's ack, nor read records that
     // only followers may read. Only a redrive reads on the replica listener as a consumer does.
     let is_redrive = context.is_replica_listener && request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);
     if matches!(fetcher, Fetcher::Follower { .. }) != context.is_replica_listener && !is_redrive {
         lines::wrong_listener(context);
-        return (unauthorized(context.version, request), nothing());
+        return without_records(unauthorized(context.version, request));
     }
     let cache = if let Fetcher::Follower { broker, .. } = fetcher {
         context.services.local_partitions.follower_seen(broker);
@@ -111,7 +113,7 @@ pub(crate) async fn handle(
     }
     let mut held = match open(cache, context.version, &request) {
         Ok(held) => held,
-        Err(code) => return (FetchResponse::default().with_error_code(code.code()), nothing()),
+        Err(code) => return without_records(FetchResponse::default().with_error_code(code.code())),
     };
     let wants_session = context.version >= WITH_SESSIONS && request.session_epoch == EPOCH_FIRST;
     let is_kept = matches!(held, Held::Kept(_));
@@ -125,12 +127,12 @@ pub(crate) async fn handle(
     }
     let quota_bytes = match Meter::of(context).map_or(Ok(usize::MAX), |meter| meter.admit_fetch()) {
         Ok(bytes) => bytes,
-        Err(time_ms) => return (throttled(context, &held, refused).with_throttle_time_ms(time_ms), nothing()),
+        Err(time_ms) => return without_records(throttled(context, &held, refused).with_throttle_time_ms(time_ms)),
     };
 
     let rules = FetchRules {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
-        max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(allowance(&state.reply_bytes)).min(quota_bytes),
+        max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).min(pools.fetch_allowance()).min(quota_bytes),
         is_follower: fetcher != Fetcher::Consumer,
         read_committed: request.isolation_level == READ_COMMITTED,
         is_incremental: is_kept,
@@ -138,11 +140,15 @@ pub(crate) async fn handle(
     let rack = consumer_rack(context, fetcher, &request).map(String::from);
     // Errors are answered at once.
     let wait_ms = if refused.is_empty() { u64::try_from(request.max_wait_ms).unwrap_or(0) } else { 0 };
-    let deadline = Instant::now() + Duration::from_millis(wait_ms).min(WAIT_MAX);
+    let keeps_others_waiting = !pools.is_of_brokers && is_short(&pools.handlers) && !is_kept && session.len() > 1;
+    let wait_max = if keeps_others_waiting { TURN } else { WAIT_MAX };
+    let deadline = Instant::now() + Duration::from_millis(wait_ms).min(wait_max);
+    request.topics = Vec::new();
     let is_session_kept = is_kept || (wants_session && cache.has_room(session.len(), owner, clock::now()));
     let gathering = Gathering { context, fetcher, rules, rack, deadline, is_session_kept };
     let (round, lease) = gathering.run(session, &mut timing.waited).await;
     timing.partition = counts::add(context, &round, session);
+    let sources = if pools.is_of_brokers { Vec::new() } else { round.sources(session) };
     let mut answered = round.finish(session, |entry| entry.watched.strong_count() > 0);
     answered.extend(refused);
     if fetcher == Fetcher::Consumer && answered.iter().any(|one| one.outcome.as_ref().is_err_and(|it| it.is_beyond_end))
@@ -165,7 +171,7 @@ pub(crate) async fn handle(
     };
     let image = context.services.quorum.image();
     let response = respond(context.version, &image, ListenerRef::of(context), rules.read_committed, answered);
-    (response.with_session_id(session_id), lease)
+    (response.with_session_id(session_id), lease, sources)
 }
 
 /// Sends a consumer on whose offset lies above the log, unless this broker proves that it still leads. A deposed leader

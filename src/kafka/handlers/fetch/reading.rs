@@ -4,7 +4,6 @@ use super::emptied_end;
 use super::round::{Failure, FetchRound, Limit};
 use super::session::{DiskReadOutcome, Entry, PendingRead, Session};
 use crate::authorize::fetch::FetchGate;
-use crate::budget::Budget;
 use crate::context::RequestContext;
 use crate::disk_reads::{NoResult, ReaderKind};
 use crate::endpoints::ListenerRef;
@@ -21,10 +20,6 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
-/// The most bytes of records in one answer, even if the client asks for more.
-const FETCH_BYTES_MAX: usize = 55 << 20;
-/// Bytes of records that a fetch may always have, however many replies wait to be written.
-const FETCH_BYTES_FLOOR: usize = 1 << 20;
 /// The most bytes of one read from the disk. A fetcher that asks for more gets it over several reads.
 const DISK_READ_BYTES_MAX: usize = 8 << 20;
 /// A fetch that copied this many bytes from the page cache lets other tasks run before it goes on.
@@ -40,11 +35,6 @@ pub(super) const WITH_RACK: i16 = 11;
 pub(super) enum Fetcher {
     Consumer,
     Follower { broker: BrokerId, epoch: BrokerEpoch },
-}
-
-/// Returns how many bytes of records one more fetch may hold. The number shrinks as unwritten replies grow.
-pub(crate) fn allowance(reply_bytes: &Budget) -> usize {
-    (reply_bytes.available() / 8).clamp(FETCH_BYTES_FLOOR, FETCH_BYTES_MAX)
 }
 
 /// The reads of one fetch.
@@ -112,10 +102,11 @@ impl<'a> Reading<'a> {
         if reader == ReaderKind::Consumer {
             state.catch_up.note_disk_read(clock::now());
         }
-        let (cold, request, reply_bytes) = (cold.clone(), self.request(entry, limit), state.reply_bytes.clone());
-        let read = state.disk_reads.begin(reader, move || -> DiskReadOutcome {
-            let max_bytes = request.max_bytes.min(allowance(&reply_bytes)).min(DISK_READ_BYTES_MAX);
-            let mut held = reply_bytes.lease(max_bytes);
+        let (cold, request, pools) = (cold.clone(), self.request(entry, limit), self.context.pools().clone());
+        let memory = (!pools.is_of_brokers).then(|| pools.responses.clone());
+        let read = state.disk_reads.begin_within(reader, memory, move || -> DiskReadOutcome {
+            let max_bytes = request.max_bytes.min(pools.fetch_allowance()).min(DISK_READ_BYTES_MAX);
+            let mut held = pools.responses.charge(max_bytes);
             let (partition, cold) = &*cold;
             let loaded = cold.load(partition, &ReadRequest { max_bytes, ..request });
             held.resize(loaded.size_bytes());

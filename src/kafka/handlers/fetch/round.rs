@@ -3,6 +3,7 @@
 
 use super::session::{Entry, SentOffsets, Session, TopicKey};
 use crate::errors::Code;
+use crate::reply::postponed::{KEPT_BYTES_MAX, RecordSource};
 use highwater_ids::*;
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_replica::error::LeaderHint;
@@ -76,6 +77,16 @@ impl FetchRound {
         let chunks =
             self.results.iter().filter_map(|(token, (outcome, _))| Some((*token, &outcome.as_ref().ok()?.chunk)));
         chunks.filter(|(_, chunk)| !chunk.bytes.is_empty())
+    }
+
+    /// Returns the records that are worth dropping from a response which its client does not read.
+    pub(crate) fn sources(&self, session: &Session) -> Vec<RecordSource> {
+        let large = self.chunks().filter(|(_, chunk)| chunk.bytes.len() > KEPT_BYTES_MAX);
+        let sources = large.filter_map(|(token, chunk)| {
+            let partition = session.entry(token)?.source.upgrade()?.id;
+            Some(RecordSource { partition, batches: chunk.bytes.clone(), may_be_cut: false })
+        });
+        sources.collect()
     }
 
     /// Reads partitions in order. New results replace earlier ones of the same partition.

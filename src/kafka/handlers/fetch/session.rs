@@ -6,8 +6,8 @@
 //!
 //! Only hot partitions are read, so a fetch over thousands of idle ones costs nothing.
 
-use crate::budget::Lease;
 use crate::disk_reads::DiskRead;
+use highwater_budget::Lease;
 use highwater_ids::*;
 use highwater_metadata::access::principal::Principal;
 use highwater_replica::partition::Partition;
@@ -106,6 +106,11 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn len(&self) -> usize {
         self.tokens.len()
+    }
+
+    /// Counts forgotten partitions too, because their memory stays.
+    pub(crate) fn allocated_entries(&self) -> usize {
+        self.entries.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

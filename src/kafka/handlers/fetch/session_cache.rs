@@ -1,7 +1,8 @@
-//! Keeps the fetch sessions of one kind of fetcher, bounded in number and in partitions.
+//! Keeps the fetch sessions of one kind of fetcher, bounded in number, in partitions and in memory.
 
 use super::session::Session;
 use crate::errors::Code;
+use highwater_budget::{Lease, Pool, Share, pool};
 use highwater_ids::BrokerId;
 use highwater_metadata::access::principal::Principal;
 use parking_lot::Mutex;
@@ -23,6 +24,9 @@ const FOLLOWER_SESSIONS_MAX: usize = 3;
 /// A full cache repeats a refusal for this long. The search for room looks at every session, and a client that was
 /// refused asks again with each fetch.
 const REFUSAL_KEPT: Duration = Duration::from_millis(100);
+/// The memory of a session without partitions, and that of each partition.
+const SESSION_BYTES: usize = 1_024;
+const PARTITION_BYTES: usize = 400;
 
 /// A session in the cache. `session` is `None` while a request uses it.
 struct CachedSession {
@@ -33,6 +37,7 @@ struct CachedSession {
     by_id: bool,
     follower: Option<(BrokerId, u8)>,
     owner: Option<Principal>,
+    lease: Option<Lease>,
 }
 
 /// Invariant: `partitions` is the sum over the sessions.
@@ -49,23 +54,47 @@ pub struct SessionCache {
     sessions_max: usize,
     partitions_max: usize,
     idle_before_eviction: Duration,
+    /// `None` for followers, whose sessions grow only with the replicas of this broker.
+    memory: Option<Arc<Pool>>,
     inner: Mutex<CachedSessions>,
 }
 
 impl SessionCache {
     pub(crate) fn of_clients(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
-        Arc::new(Self {
+        SessionCache::within(pool(Share::FetchSessions), sessions_max, partitions_max)
+    }
+
+    fn within(memory: &Arc<Pool>, sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
+        let cache = Arc::new(Self {
             sessions_max,
-            partitions_max,
+            partitions_max: partitions_max.min(memory.capacity() / PARTITION_BYTES),
             idle_before_eviction: IDLE_BEFORE_EVICTION,
+            memory: Some(memory.clone()),
             inner: Mutex::default(),
-        })
+        });
+        memory.trim_with(&cache, SessionCache::trim);
+        cache
+    }
+
+    /// Ends the sessions that were unused for longest, until the rest fits. Their clients go on with full fetches.
+    fn trim(&self) {
+        let mut inner = self.inner.lock();
+        let mut by_age: Vec<_> = inner.sessions.iter().map(|(id, cached)| (cached.used, *id)).collect();
+        by_age.sort_unstable();
+        let is_over = || self.memory.as_ref().is_some_and(|pool| pool.used() > pool.limit());
+        by_age.into_iter().take_while(|_| is_over()).for_each(|(_, id)| inner.remove(id));
     }
 
     /// A follower always gets a session. If there is no room, the session that was unused for longest goes; a restart
     /// has left it behind.
     pub(crate) fn of_replicas(sessions_max: usize, partitions_max: usize) -> Arc<SessionCache> {
-        Arc::new(Self { sessions_max, partitions_max, idle_before_eviction: Duration::ZERO, inner: Mutex::default() })
+        Arc::new(Self {
+            sessions_max,
+            partitions_max,
+            idle_before_eviction: Duration::ZERO,
+            memory: None,
+            inner: Mutex::default(),
+        })
     }
 
     /// Whether another principal has opened the session.
@@ -131,6 +160,7 @@ impl SessionCache {
             partitions,
             by_id,
             follower,
+            lease: self.memory.as_ref().map(|pool| pool.charge(session_bytes(partitions))),
         };
         inner.sessions.insert(id, cached);
         id
@@ -165,7 +195,11 @@ impl SessionCache {
     }
 
     fn is_full(&self, inner: &CachedSessions, more: usize) -> bool {
-        inner.sessions.len() >= self.sessions_max || inner.partitions + more > self.partitions_max
+        // The pool's limit moves a little all the time, which must not end sessions.
+        let lacks_memory = |pool: &Arc<Pool>| pool.available() < session_bytes(more) + pool.limit() / 4;
+        self.memory.as_ref().is_some_and(lacks_memory)
+            || inner.sessions.len() >= self.sessions_max
+            || inner.partitions + more > self.partitions_max
     }
 
     /// Returns the session that was unused for longest, if that is long enough to remove it.
@@ -204,6 +238,9 @@ impl SessionCache {
         let Some(cached) = sessions.get_mut(&id) else { return };
         *partitions = *partitions - cached.partitions + session.len();
         cached.partitions = session.len();
+        if let Some(lease) = &mut cached.lease {
+            lease.resize(session_bytes(session.allocated_entries()));
+        }
         cached.session = Some(session);
         while inner.partitions > self.partitions_max
             && let Some(grown) = inner.sessions.get(&id)
@@ -230,6 +267,10 @@ impl CachedSessions {
             self.partitions -= cached.partitions;
         }
     }
+}
+
+fn session_bytes(partitions: usize) -> usize {
+    SESSION_BYTES + partitions * PARTITION_BYTES
 }
 
 fn next_epoch(epoch: i32) -> i32 {

@@ -1,22 +1,38 @@
 //! Checks the records of a produce. Cheap checks run on the serving thread, and the others as a blocking job.
 
 use super::entry::{Checked, Entry, Resolved};
-use super::growth;
+use super::{decoding, growth};
 use crate::context::RequestContext;
-use crate::throttle::{Meter, charged};
+use highwater_budget::Lease;
 use highwater_config::schemas::Validation;
-use highwater_platform::threads;
+use highwater_records::compression::Compression;
+use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
-use highwater_replica::produce::checks::{Prepared, UncheckedRecords};
+use highwater_replica::produce::checks::{Prepared, Refusal, UncheckedRecords};
 
 /// Requests above this weight are checked in a blocking job ([`UncheckedRecords::weight`]).
 const WEIGHT_MAX: usize = 64 << 10;
+/// Above this level, the tables of zstd take up to [`HIGH_LEVEL_COPIES`] times the size of the records.
+const ZSTD_LEVEL_USUAL_MAX: i32 = 9;
+const HIGH_LEVEL_COPIES: usize = 20;
 
-/// Also returns whether the produce has waited for a job.
-pub(crate) async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>>) -> (Vec<Entry<Checked>>, bool) {
-    let (prepared, has_waited) = match prepare_here(&entries) {
-        Some(prepared) => (prepared, false),
-        None => (prepare_in_job(context, unchecked(&entries).cloned().collect(), entries.len()).await, true),
+/// If the produce has waited for a job, this also returns a lease for the batches that the job has made.
+pub(crate) async fn check(
+    context: &RequestContext,
+    entries: Vec<Entry<Resolved>>,
+) -> (Vec<Entry<Checked>>, Option<Lease>) {
+    let (prepared, lease) = match prepare_here(&entries) {
+        Some(prepared) => (prepared, None),
+        None => {
+            // Boxed, so that the future of every produce need not have room for this one.
+            let prepared =
+                Box::pin(prepare_in_job(context, unchecked(&entries).cloned().collect(), entries.len())).await;
+            let made = prepared.iter().zip(unchecked(&entries)).filter_map(|(prepared, sent)| {
+                prepared.as_ref().ok().filter(|batches| batches.bytes.as_ptr() != sent.bytes.as_ptr())
+            });
+            let lease = context.pools().requests.charge(made.map(|batches| batches.bytes.len()).sum());
+            (prepared, Some(lease))
+        }
     };
     let mut prepared = prepared.into_iter();
     let mut take_batches = |Resolved { partition, records }| {
@@ -27,7 +43,7 @@ pub(crate) async fn check(context: &RequestContext, entries: Vec<Entry<Resolved>
         let schemas_of = records.rules.schedule.and_then(|schedule| schedule.schemas_of);
         Ok(Checked { partition, batches, schemas, schemas_of, verdict: None })
     };
-    (entries.into_iter().map(|entry| entry.and_then(&mut take_batches)).collect(), has_waited)
+    (entries.into_iter().map(|entry| entry.and_then(&mut take_batches)).collect(), lease)
 }
 
 fn unchecked(entries: &[Entry<Resolved>]) -> impl Iterator<Item = &UncheckedRecords> {
@@ -48,12 +64,14 @@ async fn prepare_in_job(
     unchecked: Vec<UncheckedRecords>,
     partition_count: usize,
 ) -> Vec<Prepared> {
-    let meter = Meter::of(context);
-    let permit = context.services.state.record_threads.clone().acquire_owned().await;
-    let job = threads::spawn_blocking(move || {
-        let _permit = permit;
-        charged(meter.as_ref(), || growth::prepare_all(&unchecked, partition_count))
+    let has_level = unchecked.iter().any(|records| {
+        records.rules.compression == Some(Compression::Zstd)
+            && records.rules.compression_level > Some(ZSTD_LEVEL_USUAL_MAX)
     });
-    // A panic ends the process, so the job fails only if the runtime stops before it begins.
-    job.await.unwrap_or_default()
+    let copies = if has_level { HIGH_LEVEL_COPIES } else { decoding::USUAL_COPIES };
+    let prepare = move |memory_max| growth::prepare_all(&unchecked, partition_count, memory_max);
+    let is_too_large = |prepared: &Prepared| {
+        matches!(prepared, Err(Refusal::Record(RecordError::TooLarge(_)) | Refusal::RequestTooLarge))
+    };
+    decoding::run(context, copies, prepare, is_too_large).await
 }

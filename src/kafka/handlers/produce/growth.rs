@@ -26,19 +26,20 @@ pub(crate) fn prepare_cheaply(records: &UncheckedRecords) -> Option<Prepared> {
 }
 
 /// Prepares the batches of a request, in order. Each of its `partition_count` partitions has a share, refused ones too,
-/// so the outcome for a batch does not depend on the partitions that this broker hosts.
-pub(crate) fn prepare_all(unchecked: &[UncheckedRecords], partition_count: usize) -> Vec<Prepared> {
-    prepare_all_within(unchecked, SHARED_BYTES / partition_count.max(1) * unchecked.len(), GAINED_BYTES_MAX)
+/// so the outcome for a batch does not depend on the partitions that this broker hosts. Neither a batch nor the gain of
+/// all batches may exceed `memory_max`.
+pub(crate) fn prepare_all(unchecked: &[UncheckedRecords], partition_count: usize, memory_max: usize) -> Vec<Prepared> {
+    prepare_all_within(unchecked, SHARED_BYTES / partition_count.max(1) * unchecked.len(), memory_max)
 }
 
-fn prepare_all_within(unchecked: &[UncheckedRecords], shared_bytes: usize, gained_bytes_max: usize) -> Vec<Prepared> {
+fn prepare_all_within(unchecked: &[UncheckedRecords], shared_bytes: usize, memory_max: usize) -> Vec<Prepared> {
     let even_share = shared_bytes / unchecked.len().max(1);
     let (mut large_batches, mut gained_bytes) = (0, 0);
     let prepare = |records: &UncheckedRecords| {
-        if gained_bytes > gained_bytes_max {
+        if gained_bytes > GAINED_BYTES_MAX.min(memory_max) {
             return Err(Refusal::RequestTooLarge);
         }
-        let own_max = records.decompressed_max();
+        let own_max = records.decompressed_max().min(memory_max);
         let share = even_share.max(records.bytes.len().saturating_mul(SHARE_GROWTH_MIN)).min(own_max);
         let batches = match records.prepare_within(share) {
             Err(Refusal::Record(RecordError::TooLarge(_))) if share < own_max => {
@@ -46,7 +47,7 @@ fn prepare_all_within(unchecked: &[UncheckedRecords], shared_bytes: usize, gaine
                 if large_batches > LARGE_BATCHES_MAX {
                     return Err(Refusal::RequestTooLarge);
                 }
-                records.prepare()?
+                records.prepare_within(own_max)?
             }
             prepared => prepared?,
         };

@@ -26,8 +26,8 @@ pub(crate) async fn produce(context: RequestContext, header: Header, request: Pr
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms()).unwrap_or(0));
 
     let (topics, resolved) = resolve(&context, &mut request);
-    let was_paced = pace::wait(&context, &resolved, acks, timeout).await;
-    let (mut checked, took_a_job) = check(&context, resolved).await;
+    let was_paced = pace::wait(&resolved, acks, timeout).await;
+    let (mut checked, job_lease) = check(&context, resolved).await;
     let has_schemas = schemas::is_needed(&checked);
     if has_schemas {
         // Boxed, so that the future of every produce need not have room for this one.
@@ -35,7 +35,7 @@ pub(crate) async fn produce(context: RequestContext, header: Header, request: Pr
     }
     let asked_coordinator = verify(&context, &request, &mut checked).await;
     // An ACL may have been revoked during these waits, and that change may have been answered already.
-    if was_paced || took_a_job || has_schemas || asked_coordinator {
+    if was_paced || job_lease.is_some() || has_schemas || asked_coordinator {
         refuse(&topics, &mut checked, request.new_denials(&context));
     }
 

@@ -17,6 +17,7 @@
 
 mod append;
 mod check;
+mod decoding;
 mod entry;
 mod failure;
 mod growth;

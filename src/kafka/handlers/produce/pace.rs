@@ -3,8 +3,6 @@
 //! Meanwhile nothing more is read from the producer's connection. So the client slows down with any acks setting.
 
 use super::entry::{Entry, Resolved};
-use crate::context::RequestContext;
-use crate::state::REQUEST_BYTES_MAX;
 use highwater_platform::clock;
 use highwater_replica::partition::pacing;
 use std::time::Duration;
@@ -13,13 +11,11 @@ use std::time::Duration;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Returns once the produce may go on, and tells whether it has waited.
-pub(crate) async fn wait(context: &RequestContext, entries: &[Entry<Resolved>], acks: i16, timeout: Duration) -> bool {
+pub(crate) async fn wait(entries: &[Entry<Resolved>], acks: i16, timeout: Duration) -> bool {
     // A client that waits for a response has set a timeout. Half of it is left for the acknowledgement.
     let longest = if acks == 0 { WAIT_MAX } else { (timeout / 2).min(WAIT_MAX) };
     let mut deadline = None;
-    // Delayed requests hold a part of the budget for request bytes. Half of the budget is left for requests that are
-    // still being read, which would be cut off without it.
-    while context.services.state.request_bytes.available() >= REQUEST_BYTES_MAX / 2 {
+    loop {
         let partitions = entries.iter().flat_map(|entry| &entry.outcome).map(|resolved| &resolved.partition);
         let ahead: Vec<_> = partitions.filter(|partition| partition.is_ahead_of_replicas()).cloned().collect();
         if ahead.is_empty() {

@@ -1,12 +1,11 @@
 //! Checks the records of topics that demand schemas. A produce to other topics passes with one look at each partition.
 
+use super::decoding;
 use super::entry::{Checked, Entry};
 use super::failure::Failure;
 use crate::context::RequestContext;
-use crate::throttle::{Meter, charged};
 use bytes::Bytes;
 use highwater_config::schemas::Validation;
-use highwater_platform::threads;
 use highwater_records::error::RecordError;
 use highwater_registry::validation::{self, BATCH_BYTES_MAX, Misfits};
 use highwater_registry::view::View;
@@ -109,13 +108,9 @@ fn cheap_verdicts(view: &View, batches: &[Batch]) -> Option<Vec<Verdict>> {
 }
 
 async fn verdicts_of_job(context: &RequestContext, view: View, batches: Vec<Batch>) -> Vec<Verdict> {
-    let meter = Meter::of(context);
-    let permit = context.services.state.record_threads.clone().acquire_owned().await;
-    let job = threads::spawn_blocking(move || {
-        let _permit = permit;
-        charged(meter.as_ref(), || verdicts(&view, &batches, |_| BATCH_BYTES_MAX))
-    });
-    job.await.unwrap_or_default()
+    let judge_all = move |memory_max: usize| verdicts(&view, &batches, |_| memory_max.min(BATCH_BYTES_MAX));
+    let is_too_large = |verdict: &Verdict| matches!(verdict, Err(RecordError::TooLarge(_)));
+    decoding::run(context, decoding::USUAL_COPIES, judge_all, is_too_large).await
 }
 
 fn verdicts(view: &View, batches: &[Batch], decompressed_max: impl Fn(&Batch) -> usize) -> Vec<Verdict> {

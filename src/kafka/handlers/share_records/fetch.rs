@@ -7,9 +7,9 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::endpoints::{ListenerRef, NamedLeaders};
 use crate::errors::ErrorReply;
-use crate::handlers::fetch::reading::allowance;
 use crate::names::text;
 use crate::reply::HandlerTiming;
+use crate::reply::postponed::{KEPT_BYTES_MAX, RecordSource};
 use crate::throttle::Meter;
 use bytes::Bytes;
 use highwater_ids::*;
@@ -82,7 +82,7 @@ async fn fetch(
     {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let records_max = if bytes_max == 0 { 0 } else { request.max_records.into() };
-        let bytes_max = bytes_max.min(allowance(&services.state.reply_bytes)).min(quota_bytes);
+        let bytes_max = bytes_max.min(context.pools().fetch_allowance()).min(quota_bytes);
         let has_limit = request.share_acquire_mode == RECORD_LIMIT;
         // librdkafka lacks that mode, and one worker would get a whole batch of slow jobs.
         let is_exact = has_limit || (records_max == 1 && rules.defers());
@@ -109,6 +109,20 @@ async fn fetch(
         acquisition_lock_timeout_ms: i32::try_from(rules.lock_duration.as_millis()).unwrap_or(i32::MAX),
         ..respond(context, rows)
     })
+}
+
+/// Returns the batches of a response that can be read again from their logs.
+pub(crate) fn sources(response: &ShareFetchResponse) -> Vec<RecordSource> {
+    let rows = response.responses.iter().flat_map(|topic| topic.partitions.iter().map(|row| (topic.topic_id, row)));
+    let sources = rows.filter_map(|(topic, row)| {
+        let batches = row.records.clone().filter(|batches| batches.len() > KEPT_BYTES_MAX)?;
+        Some(RecordSource {
+            partition: TopicPartition::new(TopicId(topic), row.partition_index),
+            batches,
+            may_be_cut: true,
+        })
+    });
+    sources.collect()
 }
 
 fn check(request: &ShareFetchRequest, has_acknowledgements: bool) -> Result<(), ErrorReply> {

@@ -1,0 +1,92 @@
+//! The pools of memory that connections draw on, and the sizes that follow from the node's limit.
+
+use highwater_budget::{Lease, Pool, Share, node, pool};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Bytes of a request, and of unwritten responses, that the lease of their connection covers.
+pub(crate) const COVERED_BYTES: usize = 4 << 10;
+/// How long records stay in memory for a client that does not take them, while others wait for that memory.
+pub(crate) const TURN: Duration = Duration::from_millis(100);
+/// The most bytes of records in one response, even if the client asks for more.
+const FETCH_BYTES_MAX: usize = 55 << 20;
+/// Fetches do not shrink below this, unless their pool holds only a few of that size.
+const FETCH_BYTES_FLOOR: usize = 1 << 20;
+
+#[derive(Clone)]
+pub(crate) struct Pools {
+    /// Produce requests.
+    pub requests: Arc<Pool>,
+    /// All other requests, which may be parked for long, and responses without records.
+    pub handlers: Arc<Pool>,
+    /// The records in responses.
+    pub responses: Arc<Pool>,
+    /// Other brokers never wait for memory. They are few, and producers wait for them.
+    pub is_of_brokers: bool,
+}
+
+impl Pools {
+    pub(crate) fn of_node(is_of_brokers: bool) -> Pools {
+        let [requests, handlers, responses] = [Share::Requests, Share::Handlers, Share::Responses]
+            .map(|share| pool(if is_of_brokers { Share::Replication } else { share }).clone());
+        Pools { requests, handlers, responses, is_of_brokers }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_limit(bytes: usize) -> Pools {
+        let [requests, handlers, responses] =
+            [Share::Requests, Share::Handlers, Share::Responses].map(|share| Pool::new(share, bytes));
+        Pools { requests, handlers, responses, is_of_brokers: false }
+    }
+
+    /// Returns how many bytes of records one more fetch may hold. The number shrinks as unwritten responses grow.
+    pub(crate) fn fetch_allowance(&self) -> usize {
+        let floor = FETCH_BYTES_FLOOR.min(self.responses.limit() / 16);
+        (self.responses.available() / if self.is_of_brokers { 3 } else { 8 }).clamp(floor, FETCH_BYTES_MAX)
+    }
+
+    /// Leases memory for records. A caller that `has_priority` passes the queue while the pool has slack.
+    ///
+    /// The caller must read at once and then resize the lease, because a first batch may be larger.
+    pub(crate) async fn lease_records(&self, bytes: usize, has_priority: bool) -> Lease {
+        if self.is_of_brokers || has_priority && has_slack(&self.responses) {
+            return self.responses.charge(bytes);
+        }
+        self.responses.lease(bytes).await
+    }
+}
+
+/// Tells whether small or urgent work may pass the pool's queue. The queue fills a pool only up to its limit.
+pub(crate) fn has_slack(pool: &Pool) -> bool {
+    pool.used() < pool.limit() + pool.limit() / 4
+}
+
+/// Tells whether a lease that is held without need now keeps somebody waiting.
+pub(crate) fn is_short(pool: &Pool) -> bool {
+    pool.waiting() > 0 || pool.used() > pool.limit()
+}
+
+/// Resolves once the pool is short. It is looked at after each `interval`.
+pub(crate) async fn shortage(pool: &Pool, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if is_short(pool) {
+            return;
+        }
+    }
+}
+
+/// Returns the most bytes of one request, and of one decompressed batch. Either is in memory a few times over.
+pub(crate) fn piece_bytes_max() -> usize {
+    node::limit().bytes / 16
+}
+
+/// Returns how many bytes TLS, and the kernel, may keep for a client that does not read.
+pub(crate) fn unsent_bytes_max() -> usize {
+    (node::limit().bytes >> 15).clamp(16 << 10, 256 << 10)
+}
+
+/// Returns the most entries of a table that only saves work, and that is emptied when it is full.
+pub(crate) fn memo_entries_max() -> usize {
+    (node::limit().bytes >> 15).min(100_000)
+}
