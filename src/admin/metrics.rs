@@ -2,6 +2,7 @@
 
 pub(crate) mod counts;
 mod health;
+mod memory;
 mod mirrors;
 mod queues;
 mod replicas;
@@ -89,6 +90,7 @@ impl Metrics {
         page.set(&names::PARTITIONS_MOVING, moving);
         page.set(&names::MOVES_LEFT_RECORDS, left);
         requests::write(&page);
+        memory::write(&page, self.top.clients_max);
         replicas::write(&page, &self.parts.local_partitions, self.top.topics_max);
         self.top.write(&page, &image);
         self.tier.write_metrics(&page);

@@ -36,7 +36,7 @@ pub(crate) fn parts(page: &str, query: &Fields) -> Option<Vec<&'static Part>> {
         "clients" => &[&CLIENTS],
         "instances" => &[&INSTANCES, &SUBSCRIPTIONS],
         "instance" => &[&INSTANCE],
-        "brokers" => &[&BROKERS, &REMOVALS, &MOVES, &VOTERS, &UPGRADE],
+        "brokers" => &[&BROKERS, &REMOVALS, &MOVES, &VOTERS, &UPGRADE, &MEMORY],
         "mirrors" => &[&MIRRORS],
         "transactions" => &[&TRANSACTIONS],
         "users" => &[&USERS],
@@ -208,6 +208,8 @@ static SUBSCRIPTIONS: Part = part("subscriptions", 5_000, |_| {
 static BROKERS: Part = part("brokers", 1_000, |_| {
     Ok(vec![Call::new("list", "Brokers/List", &ListBrokersRequest {}), traffic(0), health()])
 });
+
+static MEMORY: Part = part("memory", 2_000, |_| Ok(vec![health()]));
 
 static MOVES: Part = part("moves", 1_000, |_| {
     Ok(vec![

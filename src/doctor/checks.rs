@@ -12,6 +12,7 @@ mod failures;
 mod jobs;
 mod machines;
 mod members;
+mod memory;
 mod mirrors;
 mod racks;
 mod replicas;
@@ -31,13 +32,14 @@ enum Needs {
 }
 
 /// In the order in which findings of equal severity are shown: causes before their effects.
-const CHECKS: [(&str, Needs, Check); 21] = [
+const CHECKS: [(&str, Needs, Check); 22] = [
     ("quorum", Needs::Nothing, members::quorum),
     ("nodes", Needs::CurrentImage, members::nodes),
     ("addresses", Needs::Both, addresses::advertised),
     ("clocks", Needs::AllNodes, machines::clocks),
     ("disks", Needs::AllNodes, machines::disks),
     ("canary", Needs::AllNodes, canary::canary),
+    ("memory", Needs::AllNodes, memory::memory),
     ("crashes", Needs::Both, failures::crashes),
     ("file-systems", Needs::AllNodes, machines::file_systems),
     ("open-files", Needs::AllNodes, machines::open_files),
@@ -73,6 +75,7 @@ pub(crate) fn examine(facts: &Facts) -> FindProblemsResponse {
         refusing_brokers: refusing().map(|node| node.node).chain(blocked.clone()).collect(),
         wholly_refusing_brokers: wholly_refusing.map(|node| node.node).chain(blocked).collect(),
         sound_brokers: facts.image.brokers.keys().filter(|id| facts.is_sound(**id)).map(|id| id.0).collect(),
+        memory: facts.of_nodes().filter_map(|node| node.memory.clone()).collect(),
         has_silent_leader: silent.clone().any(|(id, _)| facts.leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()

@@ -16,4 +16,5 @@ pub mod examiner;
 mod facts;
 mod gather;
 mod local;
+mod memory;
 mod stalls;

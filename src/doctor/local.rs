@@ -154,6 +154,9 @@ impl LocalNode {
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),
             recent_crashes: u32::try_from(count_recent(&canary.crashes_ms, clock::wall_ms())).unwrap_or(u32::MAX),
+            memory: Some(super::memory::facts(node)),
+            has_crashed_near_memory_limit: canary.lacked_memory
+                && count_recent(&canary.crashes_ms, clock::wall_ms()) > 0,
             avoids_leading: canary.handicaps.worst().is_some(),
             is_canary_off: self.config.is_broker && self.config.kafka.get(CANARY_INTERVAL).is_zero(),
             connection_failure: canary.connection_failure.unwrap_or_default(),

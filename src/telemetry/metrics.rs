@@ -430,7 +430,28 @@ metrics! {
     TIER_RESTARTS = counter("highwater_tier_restarts_total", "logs",
         "Times that a replica began its log where the records in the bucket end, instead of copying the whole log.");
 
+    ["memory"]
+    MEMORY_NODE_LIMIT = gauge("highwater_memory_node_limit_bytes", "bytes",
+        "The node's memory: `highwater.memory.max.bytes`, the limit of its cgroup, or the memory of its machine.");
+    MEMORY_NODE_USED = gauge("highwater_memory_node_used_bytes", "bytes",
+        "Memory that the kernel cannot take back: heap, stacks, and in a cgroup the buffers of sockets. Only on Linux.");
+    MEMORY_USED = gauge("highwater_memory_used_bytes", "bytes",
+        "Memory that the share holds, by the node's own estimate.").of(&["share"]);
+    MEMORY_LIMIT = gauge("highwater_memory_limit_bytes", "bytes",
+        "The present limit of the share. It falls while other shares grow.").of(&["share"]);
+    MEMORY_WAITS = counter("highwater_memory_waits_total", "waits",
+        "Times that a request or a job waited for memory of the share.").of(&["share"]);
+    MEMORY_REFUSALS = counter("highwater_memory_refusals_total", "refusals",
+        "Times that the share refused new state or work, or closed a stalled connection.").of(&["share"]);
+    CLIENT_MEMORY = gauge("highwater_memory_client_bytes", "bytes",
+        "Memory of a client's connections, requests and unwritten responses. Only the largest clients are listed.")
+        .of(&["principal", "client_id", "host"]);
+
     ["process"]
+    PROCESS_OPEN_FILES = gauge("highwater_process_open_files", "files",
+        "Files and sockets that the process has open.");
+    PROCESS_OPEN_FILES_MAX = gauge("highwater_process_open_files_limit", "files",
+        "The limit on open files and sockets, if the process has one.");
     PROCESS_RESIDENT_MEMORY = gauge("highwater_process_resident_memory_bytes", "bytes",
         "Memory of the process that is in RAM.");
     PROCESS_CPU = counter("highwater_process_cpu_seconds_total", "seconds",

@@ -18,6 +18,7 @@ pub(crate) const REST: &str = "(other)";
 
 pub(crate) struct TopTraffic {
     pub topics_max: usize,
+    pub clients_max: usize,
     /// Bytes and records in, bytes and records out.
     topics: Mutex<TopList<Arc<str>, 4>>,
     /// The same, then requests and milliseconds of throttling.
@@ -29,6 +30,7 @@ impl TopTraffic {
         let (topics_max, clients_max) = (configs.get(METRICS_TOPICS_MAX), configs.get(METRICS_CLIENTS_MAX));
         TopTraffic {
             topics_max,
+            clients_max,
             topics: Mutex::new(TopList::new(topics_max, [1.0, 0.0, 1.0, 0.0])),
             // A request weighs as much as 100 bytes, so that a client which only floods the node is listed too.
             clients: Mutex::new(TopList::new(clients_max, [1.0, 0.0, 1.0, 0.0, 100.0, 0.0])),

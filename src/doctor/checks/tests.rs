@@ -356,3 +356,29 @@ fn a_full_disk_is_sound_and_does_not_hide_a_hanging_one() {
     node(&mut facts).directories.push(hanging);
     assert_eq!(examine(&facts).sound_brokers, [1, 3]);
 }
+
+#[test]
+fn memory_findings_name_the_share_and_the_client() {
+    use highwater_proto::admin::{ClientMemory, MemoryFacts, MemoryShare};
+    let (name, content) = ("groups".to_string(), "groups".to_string());
+    let share =
+        MemoryShare { name, content, is_table: true, used_bytes: 500, limit_bytes: 1_000, ..Default::default() };
+    let calm = MemoryFacts {
+        node: 2,
+        limit_bytes: 10_000,
+        used_bytes: Some(5_000),
+        shares: vec![share],
+        most_starting_clients: vec![ClientMemory { client_id: "cron".into(), starts: 7, ..Default::default() }],
+        ..MemoryFacts::default()
+    };
+    let with = |facts: &mut Facts, change: fn(&mut MemoryFacts)| change(node(facts).memory.insert(calm.clone()));
+    assert_finds(|facts| with(facts, |_| ()), &[]);
+    assert_finds(|facts| with(facts, |it| it.shares[0].used_bytes = 950), &[("memory", Note, "for groups")]);
+    assert_finds(|facts| with(facts, |it| it.used_bytes = Some(9_500)), &[("memory", Critical, "Node 2 uses")]);
+    let refusing = |facts: &mut Facts| {
+        with(facts, |it| it.shares[0].has_refused = true);
+        assert!(super::memory::memory(facts)[0].remedy.contains("\"cron\""));
+        node(facts).has_crashed_near_memory_limit = true;
+    };
+    assert_finds(refusing, &[("memory", Warning, "crashed"), ("memory", Warning, "for groups")]);
+}
