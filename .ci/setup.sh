@@ -85,6 +85,10 @@ chaos() { # MODE OPTION…
   fi
 }
 
+soak() { # TIME
+  nice -n -15 "$logs/chaos" --binary "$logs/highwater" --soak --time "$1" --rate 100 --seed 1 --keep "$logs/soak"
+}
+
 report_failure() {
   local code=$?
   # No installation or build may go on into the next run.

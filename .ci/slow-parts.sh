@@ -4,7 +4,7 @@
 # These parts take a few minutes each, so each slice has one of them.
 short_parts=(chaos-queue properties chaos-link rustdoc chaos-tier features failovers)
 # These parts compile the broker again or run for long.
-long_parts=(tests full-load bugs seeds install chaos-bugs fuzz older-release image targets)
+long_parts=(tests full-load bugs seeds soak install chaos-bugs fuzz older-release image targets)
 # shellcheck disable=SC2034 # .ci/slow reads it.
 all_parts=("${short_parts[@]}" "${long_parts[@]}")
 slices=14
@@ -44,6 +44,7 @@ play_part() { # NAME
     chaos-queue) chaos single --workloads queue ;;
     chaos-link) chaos link ;;
     chaos-tier) chaos tier ;;
+    soak) soak 10m ;;
     properties)
       echo "PROPTEST_RNG_SEED=$(seed)"
       PROPTEST_RNG_SEED=$(seed) cargo test --locked --lib

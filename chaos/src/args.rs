@@ -45,6 +45,15 @@ pub struct Args {
     /// Hold each fault until the doctor, the console, the probe and the metrics agree with the clients, and print a table
     #[arg(long, requires = "short")]
     pub views: bool,
+    /// Add churn of clients and a memory limit, and check that the nodes do not keep growing; needs a --time of 10m or more
+    #[arg(long, requires = "time", conflicts_with_all = ["short", "mode", "bug"])]
+    pub soak: bool,
+    /// Memory limit of each node's cgroup in a soak
+    #[arg(long, default_value_t = 256, requires = "soak")]
+    pub memory_mib: u32,
+    /// Give all nodes this broker config; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
+    pub set: Vec<(String, String)>,
     /// Records a second of the plain producers together; below 100 the other clients, the uploads and the nodes' timeouts
     /// slow down too
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(4..=100_000))]
@@ -81,12 +90,16 @@ impl Args {
         (100 / self.rate).clamp(1, 5)
     }
 
+    pub fn allows(&self, kind: Kind) -> bool {
+        kind.fits(self.mode()) && (!self.soak || kind.fits_soak())
+    }
+
     /// Returns the kinds that the command line names. If it names none, returns those that bring the bug out, or all.
     pub fn kinds(&self) -> Vec<Kind> {
         let mut kinds: Vec<Kind> = match (self.faults.is_empty(), &self.bug) {
             (false, _) => self.faults.iter().flat_map(|kinds| kinds.0.clone()).collect(),
             (true, Some(bug)) => aim::kinds(bug).to_vec(),
-            (true, None) => Kind::ALL.into_iter().filter(|kind| kind.fits(self.mode())).collect(),
+            (true, None) => Kind::ALL.into_iter().filter(|kind| self.allows(*kind)).collect(),
         };
         kinds.sort_unstable();
         kinds.dedup();
@@ -100,6 +113,12 @@ impl Args {
             true if self.views => command += " --short --views",
             true => command += " --short",
             false => command += &format!(" --time {}s", self.time.as_secs()),
+        }
+        if self.soak {
+            command += &format!(" --soak --memory-mib {}", self.memory_mib);
+        }
+        for (name, value) in &self.set {
+            command += &format!(" --set {name}={value}");
         }
         if let Some(mode) = self.mode {
             command += &format!(" --mode {}", mode.name());
@@ -138,6 +157,10 @@ fn duration(text: &str) -> Result<Duration, String> {
     };
     let number: u64 = number.parse().map_err(|_| "give a number, such as 180s".to_string())?;
     Ok(Duration::from_secs(number * seconds))
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.into(), value.into())).ok_or("give KEY=VALUE")
 }
 
 fn kinds(text: &str) -> Result<Kinds, String> {

@@ -1,6 +1,6 @@
 //! Starts a cluster, and creates its topics.
 
-use crate::admin::Admin;
+use crate::admin::{Admin, NewTopic};
 use crate::chance::Random;
 use crate::cluster::cli::{Abilities, Cli};
 use crate::cluster::layout::{Layout, NodeId};
@@ -54,9 +54,13 @@ impl Blueprint<'_> {
 /// Creates the topics of all workloads, and waits until their replicas are in sync.
 pub fn create_topics(cluster: &mut TestedCluster) -> anyhow::Result<()> {
     for topic in cluster.places.topics.clone() {
-        wait_until_ready(cluster, |cluster| cluster.admin.create(1, &topic, cluster.mode.topic_configs(), ASK).err())?;
+        create_topic(cluster, &topic)?;
     }
     wait_until_ready(cluster, TestedCluster::out_of_sync)
+}
+
+pub fn create_topic(cluster: &mut TestedCluster, topic: &NewTopic) -> anyhow::Result<()> {
+    wait_until_ready(cluster, |cluster| cluster.admin.create(1, topic, cluster.mode.topic_configs(), ASK).err())
 }
 
 /// Waits until `obstacle` returns none. Fails if a node ends.

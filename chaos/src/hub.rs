@@ -78,13 +78,13 @@ fn run_outer(args: &Args, seed: u64, interrupted: &AtomicBool) -> anyhow::Result
     let host_numbers = sites(args).iter().flat_map(|site| (1..=args.nodes).map(|node| site.host_number(node)));
     let status = namespaces::make(pid, host_numbers).and_then(|()| {
         let this = std::env::current_exe().context("cannot find the path of this program")?;
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &namespaces::hub(pid)]).arg(this).args(std::env::args_os().skip(1));
+        let mut command = Command::new("env");
+        command.args(namespaces::enter(&namespaces::hub(pid), args.soak)).arg(this).args(std::env::args_os().skip(1));
         if args.seed.is_none() {
             command.args(["--seed", &seed.to_string()]);
         }
         command.args(["--network-of", &pid.to_string()]);
-        let child = command.spawn().context("cannot start `ip netns exec`")?;
+        let child = command.spawn().context("cannot enter the network namespace")?;
         wait(child, interrupted)
     });
     namespaces::remove(pid);

@@ -5,6 +5,7 @@
 //!   run: cluster (processes, network, disks)   workload (clients ─→ history)   faults (plan ─→ driver)
 //!        ─→ verify (heal, read back, compare nodes) ─→ checker (pure) ─→ verdict
 //!   with a mirror or a store: takeover (promote or restore, compare, go on) in place of verify alone
+//!   with --soak: soak (many such runs on one cluster, churn, growth)
 //! ```
 
 #![allow(clippy::disallowed_methods, reason = "the platform seam is the broker's: this program stands outside it")]
@@ -21,6 +22,7 @@ mod logs;
 mod mode;
 mod run;
 mod shell;
+mod soak;
 mod status;
 mod store;
 mod summary;

@@ -25,7 +25,7 @@ use crate::workload::mirror::MirrorClients;
 use crate::workload::progress::Progress;
 use crate::workload::setup::Setup;
 use crate::workload::topics::{Places, Workload};
-use crate::{early, summary, verify};
+use crate::{early, soak, summary, verify};
 use anyhow::{Context, bail, ensure};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -109,8 +109,9 @@ pub fn run(
     );
     ensure!(mode != Mode::Link || abilities.mirror, "--mode link needs a binary with the command `mirror`");
     ensure!(mode != Mode::Tier || abilities.tier, "--mode tier needs a binary with the command `tier`");
-    if let Some(kind) = args.kinds().iter().find(|kind| !kind.fits(mode)) {
-        bail!("the fault {} is not possible with --mode {}", kind.name(), mode.name());
+    if let Some(kind) = args.kinds().iter().find(|kind| !args.allows(**kind)) {
+        let flag = if args.soak { "--soak".to_string() } else { format!("--mode {}", mode.name()) };
+        bail!("the fault {} is not possible with {flag}", kind.name());
     }
     let library = power::library(args.powercut.as_ref())?;
     let cut_obstacle = network::obstacle(layout);
@@ -148,11 +149,22 @@ pub fn run(
     let host = if layout.network_of.is_some() { network::HUB } else { "127.0.0.1" };
     let store = (mode == Mode::Tier).then(|| Store::start(host, seed)).transpose()?;
     let configs = workloads.iter().flat_map(|workload| workload.broker_configs());
+    let configs = configs.chain(soak::SHORT_LIVES.iter().filter(|_| args.soak));
     let configs = (configs.map(|(name, value)| (*name, value.to_string())))
         .chain(mode::slow_configs(args.slowdown()))
         .chain(store.iter().flat_map(|store| mode::tier_configs(store.address, args.slowdown())))
+        .map(|(name, value)| (name.to_string(), value))
+        .chain(args.set.clone())
         .collect();
-    let launch = Launch { binary, has_bugs: abilities.bugs, bug: args.bug.clone(), preload, configs };
+    let launch = Launch {
+        binary,
+        has_bugs: abilities.bugs,
+        bug: args.bug.clone(),
+        preload,
+        configs,
+        memory_bytes: args.soak.then_some(u64::from(args.memory_mib) << 20),
+        has_schema_listener: args.soak,
+    };
     let small_disk_bytes = disk::small_bytes(args.time, args.rate);
     let blueprint = Blueprint {
         launch,
@@ -184,12 +196,15 @@ pub fn run(
         first_sequence: 0,
         slowdown: args.slowdown(),
     };
+    let mut driver = Driver::new(cluster, mirror, status.clone(), clock, interrupted.clone(), args.bug.is_some());
+    if args.soak {
+        return soak::run(driver, args, setup, &workloads, &options, chance);
+    }
     let of_mirror =
         |layout: &Layout| Setup { bootstrap: layout.bootstrap(), progress: mirror_progress, ..setup.clone() };
     let mirror_clients = mirror_layout.map(|layout| MirrorClients::start(of_mirror(layout), layout)).transpose()?;
     let watching = status::watch(&status, &setup.progress, layout)?;
     let load = Load::start(setup, args.rate, &workloads, mode)?;
-    let mut driver = Driver::new(cluster, mirror, status.clone(), clock, interrupted.clone(), args.bug.is_some());
     let mut history = History::default();
     let so_far = || {
         let mut history = load.so_far();
@@ -252,10 +267,7 @@ fn binary(args: &Args) -> anyhow::Result<PathBuf> {
 }
 
 fn make_faults(driver: &mut Driver, args: &Args, options: &FaultOptions, chance: &mut Random) -> anyhow::Result<()> {
-    // Something must be written before the first fault.
-    driver.wait_writable("the beginning")?;
-    driver.wait_for_workers("the beginning")?;
-    driver.wait_for_commits()?;
+    driver.wait_for_clients()?;
     if args.views {
         return make_table(driver, options, chance);
     }

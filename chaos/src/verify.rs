@@ -58,7 +58,7 @@ pub fn heal(driver: &mut Driver, load: &Load) -> anyhow::Result<()> {
     load.transactions.as_ref().map_or(Ok(()), |running| transactions::wait_for_commits(driver, running))
 }
 
-fn wait_in_sync(driver: &mut Driver) -> anyhow::Result<()> {
+pub fn wait_in_sync(driver: &mut Driver) -> anyhow::Result<()> {
     if !driver.wait(IN_SYNC_WITHIN, |cluster| cluster.out_of_sync().is_none())? {
         let (why, waited) = (driver.cluster.out_of_sync().unwrap_or_default(), driver.patience(IN_SYNC_WITHIN));
         let evidence = format!("not all replicas were in sync within {waited:?} after the last fault: {why}");

@@ -27,9 +27,9 @@ const BALLAST_STEP_MAX: u64 = 64 * 1024 * 1024;
 const TAIL_BYTES: u64 = 4 * 1024;
 const DAMAGED_PARTITIONS: usize = 4;
 /// The broker's own journal, which is not that of the power-cut layer.
-const WRITE_AHEAD_FILES: [&str; 2] = [".journal-0", ".journal-1"];
+pub const WRITE_AHEAD_FILES: [&str; 2] = [".journal-0", ".journal-1"];
 /// The last block of such a file repeats its header. Unused space lies before it, in which damage does no harm.
-const WRITE_AHEAD_TRAILER_BYTES: usize = 4096;
+pub const WRITE_AHEAD_TRAILER_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {

@@ -52,6 +52,7 @@ pub enum Port {
     Cluster = 1,
     Admin = 2,
     Replica = 3,
+    Schemas = 4,
 }
 
 impl Layout {
@@ -110,12 +111,12 @@ impl Layout {
         self.keep.join(format!("{}.log", self.file_name(node)))
     }
 
-    pub fn write_config(&self, node: NodeId, configs: &BTreeMap<&str, String>) -> std::io::Result<()> {
+    pub fn write_config(&self, node: NodeId, configs: &BTreeMap<String, String>) -> std::io::Result<()> {
         std::fs::create_dir_all(self.data(node))?;
         std::fs::write(self.config(node), self.config_text(node, &self.data(node), configs))
     }
 
-    fn config_text(&self, node: NodeId, data: &Path, configs: &BTreeMap<&str, String>) -> String {
+    fn config_text(&self, node: NodeId, data: &Path, configs: &BTreeMap<String, String>) -> String {
         let voters = self.voters();
         let roles = if node <= voters { r#"["broker", "controller"]"# } else { r#"["broker"]"# };
         let controllers: Vec<String> =
@@ -138,7 +139,7 @@ impl Layout {
             ("group.initial.rebalance.delay.ms", "0"),
             ("offsets.topic.num.partitions", "4"),
         ];
-        for (name, value) in always.into_iter().chain(configs.iter().map(|(name, value)| (*name, &**value))) {
+        for (name, value) in always.into_iter().chain(configs.iter().map(|(name, value)| (&**name, &**value))) {
             let _ = writeln!(text, "\"{name}\" = \"{value}\"");
         }
         text

@@ -8,6 +8,7 @@
 //!                        └── node 3: 10.77.0.3        a mirror's nodes follow from 10.77.0.17 on
 //! ```
 
+pub mod cgroup;
 pub mod cli;
 pub mod disk;
 pub mod layout;

@@ -22,6 +22,14 @@ pub fn of_node(pid: u32, host_number: u16) -> String {
     format!("{PREFIX}{pid}-n{host_number}")
 }
 
+/// Returns the words that run a command in a namespace. `ip netns exec` gives it mounts of its own, without the cgroups.
+pub fn enter(name: &str, needs_cgroups: bool) -> Vec<String> {
+    match needs_cgroups {
+        true => vec!["nsenter".into(), format!("--net=/var/run/netns/{name}")],
+        false => ["ip", "netns", "exec", name].map(String::from).into(),
+    }
+}
+
 /// Returns the folder of the run of process `pid`.
 pub fn folder(pid: u32) -> PathBuf {
     std::env::temp_dir().join(format!("{FOLDER}{pid}"))
@@ -68,6 +76,7 @@ pub fn remove(pid: u32) {
             eprintln!("cannot remove the network namespace {name}: {error:#}");
         }
     }
+    super::cgroup::remove(pid);
     remove_folder(&journals(&folder(pid)));
     remove_folder(&folder(pid));
 }

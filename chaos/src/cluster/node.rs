@@ -1,6 +1,7 @@
 //! One node's process. It dies with this program, because `serve --parent` asks the kernel for that.
 
-use super::layout::{Layout, NodeId};
+use super::cgroup::Cgroup;
+use super::layout::{Layout, NodeId, Port};
 use super::namespaces;
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
@@ -22,7 +23,10 @@ pub struct Launch {
     /// The library to preload.
     pub preload: Option<PathBuf>,
     /// Kafka-named configs that the workloads need.
-    pub configs: BTreeMap<&'static str, String>,
+    pub configs: BTreeMap<String, String>,
+    /// The limit of each node's cgroup, if the nodes have cgroups.
+    pub memory_bytes: Option<u64>,
+    pub has_schema_listener: bool,
 }
 
 #[derive(Debug)]
@@ -64,14 +68,15 @@ impl Node {
             .open(&path)
             .with_context(|| path.display().to_string())?;
         self.log = (path, log.metadata()?.len());
-        let mut command = match layout.network_of {
-            None => Command::new("env"),
-            Some(pid) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", &namespaces::of_node(pid, layout.site.host_number(self.id)), "env"]);
-                command
-            }
-        };
+        let has_cgroup = launch.memory_bytes.is_some();
+        let mut command = if has_cgroup { Cgroup::of(layout, self.id)?.enter() } else { Command::new("env") };
+        if let Some(pid) = layout.network_of {
+            command.args(namespaces::enter(&namespaces::of_node(pid, layout.site.host_number(self.id)), has_cgroup));
+        }
+        command.arg("env");
+        if launch.has_schema_listener {
+            command.arg(format!("HIGHWATER_SCHEMA_LISTENER_BIND={}", layout.address(self.id, Port::Schemas)));
+        }
         if let Some(library) = &launch.preload {
             let journal = journal(layout, self.id);
             std::fs::create_dir_all(&journal)?;

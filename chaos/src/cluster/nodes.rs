@@ -1,5 +1,6 @@
 //! All nodes of the run, and the operations on them.
 
+use super::cgroup::Cgroup;
 use super::disk;
 use super::layout::{Layout, NodeId};
 use super::network::{self, Cuts};
@@ -32,6 +33,9 @@ impl Nodes {
             if small_disks.contains(&id) {
                 disk::make_small(&layout, id, small_disk_bytes)?;
             }
+            if let Some(bytes) = launch.memory_bytes {
+                Cgroup::of(&layout, id)?.limit(bytes)?;
+            }
             layout.write_config(id, &launch.configs)?;
         }
         let mut nodes = Nodes { nodes: layout.ids().map(Node::new).collect(), layout, launch, has_cuts: false };
@@ -46,6 +50,10 @@ impl Nodes {
         let of = |node: &Node| format!("node {}\n{}", node.id, node.pid().map(threads::of_process).unwrap_or_default());
         let states: Vec<String> = self.nodes.iter().map(of).collect();
         format!("{}\n{}\n", states.join("\n"), threads::of_machine())
+    }
+
+    pub fn pid(&self, id: NodeId) -> Option<u32> {
+        self.nodes[usize::from(id) - 1].pid()
     }
 
     fn node(&mut self, id: NodeId) -> &mut Node {

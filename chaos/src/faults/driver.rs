@@ -99,6 +99,13 @@ impl Driver {
         self.interrupted.load(Ordering::Relaxed)
     }
 
+    /// Waits until new clients work, because something must be written before the first fault.
+    pub fn wait_for_clients(&mut self) -> anyhow::Result<()> {
+        self.wait_writable("the beginning")?;
+        self.wait_for_workers("the beginning")?;
+        self.wait_for_commits()
+    }
+
     pub fn round(&mut self, round: &Round) -> anyhow::Result<()> {
         let start = self.clock.ms();
         let mut waiting: Vec<_> = round.steps.iter().collect();
@@ -243,7 +250,7 @@ impl Driver {
         }
     }
 
-    fn report(&mut self, anomaly: Anomaly) {
+    pub fn report(&mut self, anomaly: Anomaly) {
         self.status.say(&format!("{}: {}", anomaly.kind.name(), anomaly.evidence));
         self.anomalies.push(anomaly);
     }

@@ -107,6 +107,12 @@ impl Kind {
         }
     }
 
+    /// Whether a soak can make the fault. One of its nodes must never end. The small disk and the journals of the
+    /// power-cut layer are in memory, and would count against a node's limit.
+    pub fn fits_soak(self) -> bool {
+        !self.needs_power_layer() && !matches!(self, Kind::KillAll | Kind::DiskFull)
+    }
+
     /// Whether the fault takes data from a node, so that other copies must be relied on. Such a fault comes only
     /// while all replicas are in sync, and with no other fault beside it.
     pub fn takes_data(self) -> bool {

@@ -29,27 +29,32 @@ const FLUSH: Duration = Duration::from_secs(30);
 
 pub struct Running {
     producer: JoinHandle<()>,
+    workers: Vec<JoinHandle<()>>,
     deliveries: Recorded<Vec<Delivery>>,
 }
 
 impl Running {
     pub fn start(setup: &Setup) -> anyhow::Result<Running> {
         group::configure(setup)?;
-        let deliveries = Recorded::default();
+        let (deliveries, mut workers) = (Recorded::default(), Vec::new());
         for number in 0..QUEUE.partitions * WORKERS_PER_PARTITION {
             let worker = worker::Worker::new(u16::try_from(number)?, number % QUEUE.partitions, setup, &deliveries);
-            std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || worker.work())?;
+            workers.push(std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || worker.work())?);
         }
         let mut config = client::producer(&setup.bootstrap, "queue");
         // A value must name one record, because a dead letter is known by its value.
         config.set("enable.idempotence", "true").set("message.timeout.ms", "0").set("batch.size", "8000");
         let (producer, setup): (BaseProducer, _) = (config.create()?, setup.clone());
         let producer = std::thread::Builder::new().name("queue".into()).spawn(move || send_all(&producer, &setup))?;
-        Ok(Running { producer, deliveries })
+        Ok(Running { producer, workers, deliveries })
     }
 
     pub fn so_far(&self) -> Vec<Delivery> {
         self.deliveries.copy()
+    }
+
+    pub fn have_workers_ended(&self) -> bool {
+        self.workers.iter().all(JoinHandle::is_finished)
     }
 
     pub fn has_sent_all(&self) -> bool {

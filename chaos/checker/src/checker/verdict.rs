@@ -92,6 +92,10 @@ pub enum Kind {
     WrongVerdict,
     /// A node ended by itself.
     NodeEnded,
+    /// A node's memory, descriptors, threads, disk space or start time rose during a soak.
+    KeepsGrowing,
+    /// A kind of short-lived clients was not served, although all faults were healed.
+    ChurnStalled,
 }
 
 impl Kind {
@@ -140,6 +144,8 @@ impl Kind {
             Kind::TooSlow => "too slow",
             Kind::WrongVerdict => "wrong verdict",
             Kind::NodeEnded => "node ended",
+            Kind::KeepsGrowing => "keeps growing",
+            Kind::ChurnStalled => "churn stalled",
         }
     }
 
@@ -151,6 +157,8 @@ impl Kind {
             Kind::TooSlow
                 | Kind::WrongVerdict
                 | Kind::NodeEnded
+                | Kind::KeepsGrowing
+                | Kind::ChurnStalled
                 | Kind::Unreadable
                 | Kind::HungOwner
                 | Kind::ProducerFailed

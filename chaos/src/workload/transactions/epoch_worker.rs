@@ -8,14 +8,14 @@ use crate::history::transactions::{TIMEOUT_MS, Transaction};
 use crate::history::{Outcome, Place, Send, Value};
 use crate::workload::setup::{Recorded, Setup};
 use crate::workload::topics::TXN;
-use bytes::{Bytes, BytesMut};
+use crate::workload::wire;
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// The worker rests this long after each request. A fault that begins then meets a producer that does not notice it.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -135,25 +135,7 @@ impl Producer {
 
     fn batch(&mut self, place: Place, value: Value) -> Bytes {
         let next = self.sequences.entry(place).or_default();
-        let record = Record {
-            transactional: true,
-            control: false,
-            delete_horizon: false,
-            partition_leader_epoch: -1,
-            producer_id: self.id.0,
-            producer_epoch: self.epoch,
-            timestamp_type: TimestampType::Creation,
-            offset: 0,
-            sequence: std::mem::replace(next, *next + 1),
-            timestamp: UNIX_EPOCH.elapsed().map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(0)),
-            key: None,
-            value: Some(value.payload().into()),
-            headers: Default::default(),
-        };
-        let (mut batch, options) =
-            (BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
-        RecordBatchEncoder::encode(&mut batch, [&record], &options).expect("one small record makes a valid batch");
-        batch.freeze()
+        wire::batch((self.id, self.epoch), std::mem::replace(next, *next + 1), true, value.payload())
     }
 
     fn end(&mut self, commits: bool) -> Result<(), ResponseError> {
