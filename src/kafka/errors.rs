@@ -81,7 +81,7 @@ fn append(error: &AppendError) -> Code {
         AppendError::OpenTransaction { .. } => Code::InvalidTxnState,
         // Producers abort their transaction after this code, and go on in a new epoch.
         AppendError::SequenceOfEndedTransaction { .. } => Code::UnknownProducerId,
-        AppendError::TooManyTransactions { .. } => Code::NotEnoughReplicas,
+        AppendError::TooManyTransactions { .. } | AppendError::TooManyProducers(_) => Code::NotEnoughReplicas,
         // Only a follower's append fails like this, and it never answers a client.
         AppendError::NotContiguous { .. } => Code::UnknownServerError,
         AppendError::NoSpace | AppendError::Disk(_) | AppendError::Offline => Code::KafkaStorageError,

@@ -25,6 +25,9 @@ pub enum AppendError {
     OpenTransaction { producer: ProducerId, first_offset: Offset },
     #[error("{limit} transactions are open in this partition, and no more may begin")]
     TooManyTransactions { limit: usize },
+    /// The producer is new to this log, and active producers fill the node's share.
+    #[error(transparent)]
+    TooManyProducers(#[from] highwater_budget::Shortage),
     #[error("the fetched batch starts at offset {given}, but the log ends at {end}")]
     NotContiguous { given: Offset, end: Offset },
     /// The shortage passes ([`disk::is_transient`]). The log is intact and still serves reads (invariant 8).

@@ -193,6 +193,29 @@ impl Segment {
         self.offsets.bytes().max(self.times.bytes())
     }
 
+    /// Returns the sizes of the offset index and of the time index, once they are loaded.
+    pub(crate) fn index_lengths(&self) -> [u64; 2] {
+        [self.offsets.bytes(), self.times.bytes()]
+    }
+
+    /// Reads the ends of the indexes, so that [`Segment::note`] needs no file.
+    pub(crate) fn load_indexes(&self) -> io::Result<()> {
+        self.offsets.last().and(self.times.last()).and(self.newest()).map(drop)
+    }
+
+    /// Returns the memory of the index rows that no file has yet.
+    pub(crate) fn unwritten_rows_bytes(&self) -> usize {
+        self.offsets.memory_bytes() + self.times.memory_bytes()
+    }
+
+    /// Whether the batches end at `end`. This looks only at the last few of them.
+    pub(crate) fn ends_at(&self, end: Offset) -> bool {
+        if self.size() == 0 {
+            return self.base == end;
+        }
+        matches!(self.locate(Offset(end.0 - 1)), Ok(Some(last)) if last.end() == self.size() && last.header.end_offset() == end)
+    }
+
     pub(crate) fn spill_if_many(&self) -> io::Result<()> {
         self.offsets.spill_if_many()?;
         self.times.spill_if_many()
@@ -365,15 +388,21 @@ impl Segment {
 
     /// Cuts the segment at `position`. `end` is the offset of the first batch cut off, and `newest` the answer of
     /// [`Segment::newest_below`] for this position. When this returns, the bytes are durably gone from the file.
-    pub(crate) fn truncate(&self, position: u64, end: Offset, newest: Option<(i64, Offset)>) -> io::Result<()> {
+    pub(crate) fn truncate(
+        &self,
+        position: u64,
+        end: Offset,
+        newest: Option<(i64, Offset)>,
+        files: &OpenFiles,
+    ) -> io::Result<()> {
         self.publish_size(position);
         if disk::exists(&self.log.path()) {
-            let file = self.log.get()?;
+            let file = files.outlast(|| self.log.get())?;
             file.set_len(position)?;
             file.sync_data()?;
         }
-        self.offsets.cut(u32::try_from(position).unwrap_or(u32::MAX))?;
-        self.times.cut(self.relative(end))?;
+        files.outlast(|| self.offsets.cut(u32::try_from(position).unwrap_or(u32::MAX)))?;
+        files.outlast(|| self.times.cut(self.relative(end)))?;
         *self.newest.lock() = Newest::Known(newest);
         Ok(())
     }

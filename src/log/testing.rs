@@ -181,6 +181,17 @@ pub(super) fn flush(log: &mut PartitionLog) {
     log.flush_now().unwrap();
 }
 
+/// Moves the recovery point to the log's end, unless the active segment is empty.
+pub(super) fn store_recovery_point(log: &mut PartitionLog) {
+    let Some(point) = log.begin_recovery_point().unwrap() else { return };
+    if let Some(task) = log.begin_journaled_flush().or_else(|| log.begin_flush()) {
+        log.end_flush(&task, &task.sync());
+    }
+    assert!(log.confirms(&point));
+    point.write().unwrap();
+    log.publish_recovery_point(&point).unwrap();
+}
+
 /// Compacts all closed segments, with memory for `keys_max` keys. Returns the number of swaps; `None` if nothing was
 /// dirty.
 pub(super) fn compact(log: &mut PartitionLog, now_ms: i64, keys_max: usize) -> Result<Option<usize>, CompactionError> {

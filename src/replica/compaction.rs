@@ -9,6 +9,8 @@
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
+use highwater_budget::{Share, pool};
+use highwater_config::broker::BrokerConfigs;
 use highwater_config::storage;
 use highwater_ids::*;
 use highwater_log::partition::compaction::error::CompactionError;
@@ -30,6 +32,8 @@ const REST_AFTER_CHANGE: Duration = Duration::from_secs(1);
 const REST_AFTER_DAMAGE: Duration = Duration::from_secs(5);
 /// The least memory for the keys of one pass. With less, a log would need very many passes.
 const MAP_BYTES_MIN: usize = 1 << 20;
+/// The buffers of one pass, for reading, for rewriting a batch, and for writing.
+const BUFFER_BYTES: usize = 3 << 20;
 /// The longest sleep of a throttled pass, so that it soon sees that the node stops.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 /// The rate is checked after so many bytes.
@@ -48,12 +52,20 @@ pub(super) struct Settings {
 impl Settings {
     pub(crate) fn of(registry: &PartitionRegistry, image: &Image) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
-        let threads = layers.get(storage::CLEANER_THREADS);
+        let mut threads = layers.get(storage::CLEANER_THREADS);
+        let mut maps_bytes = layers.get(storage::CLEANER_BUFFER_BYTES);
+        let is_set = registry.config.kafka.explicit(storage::CLEANER_BUFFER_BYTES).is_some()
+            || maps_bytes != BrokerConfigs::default().get(storage::CLEANER_BUFFER_BYTES);
+        if !is_set {
+            let share_bytes = pool(Share::Compaction).limit();
+            threads = threads.min((share_bytes / (MAP_BYTES_MIN + BUFFER_BYTES)).max(1));
+            maps_bytes = maps_bytes.min(share_bytes.saturating_sub(threads * BUFFER_BYTES));
+        }
         Settings {
             is_enabled: layers.get(storage::CLEANER_ENABLE) && threads > 0,
             threads,
             backoff: layers.get(storage::CLEANER_BACKOFF).max(Duration::from_millis(10)),
-            map_bytes_max: (layers.get(storage::CLEANER_BUFFER_BYTES) / threads.max(1)).max(MAP_BYTES_MIN),
+            map_bytes_max: (maps_bytes / threads.max(1)).max(MAP_BYTES_MIN),
             // A rate beyond the range of the type means no limit.
             bytes_per_second: layers.get(storage::CLEANER_RATE) as i64,
         }
@@ -129,6 +141,8 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
                 let (limit, node) = (limit.0.clone(), registry.node.clone());
                 let map_bytes_max = simulated::limit("key map bytes", settings.map_bytes_max as u64) as usize;
                 threads::spawn_blocking_in(&mut passes, move || {
+                    // The settings have fitted the number and the size of the passes to the share.
+                    let _memory = pool(Share::Compaction).charge(map_bytes_max + BUFFER_BYTES);
                     let (mut unpaid, unpaid_max) = (0, simulated::limit("compaction pace bytes", PACE_BYTES));
                     let mut pace = |bytes| {
                         node.gauges.compacted(bytes);

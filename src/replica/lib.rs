@@ -21,6 +21,7 @@
 //! | `reconcile/` | follows the metadata image |
 //! | `local_partitions`, `registry` | all partitions of this node; `context` is the state that they share |
 //! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
+//! | `recovery_points`, `idle_producers` | the tasks that keep a start short, and room for new producers |
 //! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
 //! | `canary/` | this broker's test of itself, and whether it is fit to lead |
 //! | `tiering/` | uploads, retention and compaction of tiered partitions |
@@ -44,6 +45,7 @@ mod folder_watch;
 mod gauges;
 #[cfg(test)]
 mod golden;
+mod idle_producers;
 mod integrity;
 mod leader;
 pub mod local_partitions;
@@ -51,6 +53,7 @@ pub mod partition;
 pub mod produce;
 mod proposals;
 mod reconcile;
+mod recovery_points;
 pub mod registry;
 pub mod replay;
 pub mod request;

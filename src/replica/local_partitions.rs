@@ -14,7 +14,7 @@ use super::registry::{LeadershipListener, PartitionRegistry};
 use super::survey::{self, LogUse, SurveyedLogs};
 use super::tiering;
 use super::upkeep;
-use super::{folder_moves, folder_watch};
+use super::{folder_moves, folder_watch, idle_producers, recovery_points};
 use futures::future::BoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -113,6 +113,9 @@ impl LocalPartitions {
         tasks.spawn(upkeep::tick(registry.clone()));
         tasks.spawn(upkeep::checkpoint(registry.clone()));
         tasks.spawn(upkeep::retention(registry.clone()));
+        tasks.spawn(upkeep::tidy(registry.clone()));
+        tasks.spawn(idle_producers::forget(registry.clone()));
+        tasks.spawn(recovery_points::store(registry.clone()));
         tasks.spawn(compaction::compact(registry.clone()));
         tasks.spawn(tiering::driver::run(registry.clone()));
         tasks.spawn(integrity::watch_over(registry.node.clone(), registry.controller.clone(), integrity_events));

@@ -1,4 +1,4 @@
-//! Periodic work: ISR ticks, checkpoints of high watermarks, and retention, also of folders set aside.
+//! Periodic work: ISR ticks, checkpoints of high watermarks, freeing memory, and retention, also of folders set aside.
 
 use super::registry::PartitionRegistry;
 use highwater_log::disk::folder::StrayFolder;
@@ -44,6 +44,25 @@ pub(super) async fn checkpoint(registry: Arc<PartitionRegistry>) {
             let registry = registry.clone();
             let _stored_or_logged = threads::spawn_blocking(move || registry.store_high_watermarks()).await;
         }
+    }
+}
+
+/// Returns the pause between two looks at all partitions. It grows with their number, so an idle node stays idle.
+pub(super) fn round_interval(registry: &PartitionRegistry) -> Duration {
+    Duration::from_millis(1_000 + registry.count() as u64)
+}
+
+/// Frees the memory of expired producers and of idle logs.
+pub(super) async fn tidy(registry: Arc<PartitionRegistry>) {
+    loop {
+        tokio::time::sleep(2 * round_interval(&registry)).await;
+        let registry = registry.clone();
+        let _done = threads::spawn_blocking(move || {
+            let (now, now_ms) = (clock::now(), clock::wall_ms());
+            registry.folders.online().for_each(|folder| folder.drop_old_batches(now_ms));
+            registry.all().iter().for_each(|partition| partition.tidy(now, now_ms));
+        })
+        .await;
     }
 }
 

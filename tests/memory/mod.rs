@@ -2,3 +2,4 @@
 
 mod crowds;
 mod features;
+mod logs;

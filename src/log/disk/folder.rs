@@ -17,6 +17,7 @@ use crate::error::{FolderError, ReadError};
 use crate::partition::log::PartitionLog;
 use crate::partition::recovery;
 use crate::segment::tail;
+use highwater_budget::descriptors::{self, DescriptorShares};
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::threads::lanes;
@@ -43,7 +44,7 @@ pub(crate) mod shared_sync;
 pub mod strays;
 
 /// Bound on files open at once over all logs of a node. A third of them is for the segments in the journals.
-pub const OPEN_FILES_MAX: usize = 6144;
+pub const OPEN_FILES_MAX: usize = descriptors::LOG_FILES_MAX;
 /// Characters of the topic's name in the folder's name. The whole must stay below 255 bytes, also when the folder is
 /// set aside and then removed, which lengthens its name.
 const TOPIC_NAME_CHARS: usize = 170;
@@ -56,8 +57,6 @@ pub(super) const LOSS_MARKER: &str = ".lossy";
 pub(super) const IDENTITY_FILE: &str = "folder.json";
 /// Ends the name of a replica's folder that is still being copied from another log folder.
 const COPY_SUFFIX: &str = ".future";
-/// Open files that are left for other uses than logs: sockets, the metadata store, temporary files.
-const OTHER_FILES_MIN: u64 = 1024;
 
 /// A partition folder found on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +106,7 @@ impl LogFolder {
     /// As [`LogFolder::open`], on a disk whose free space is shared: logs grow only by the bytes that `free_space`
     /// grants.
     pub(crate) fn open_sharing(path: &Path, clean: bool, free_space: Arc<FreeSpace>) -> Result<LogFolder, FolderError> {
-        Self::open_with(path, clean, open_files_max(), free_space)
+        Self::open_with(path, clean, DescriptorShares::of_node().logs, free_space)
     }
 
     /// As [`LogFolder::open_sharing`], with the caller's own bound on open files.
@@ -229,7 +228,15 @@ impl LogFolder {
         self.inner.unrecovered.lock().remove(&id);
         // Remember the name only now. After a failed attempt the folder exists, but its name is not durable.
         self.inner.names.lock().insert(id, name);
-        Ok(PartitionLog::new(id, folder, context, config, opened, known.is_none(), open_guard))
+        let mut log = PartitionLog::new(id, folder, context, config, opened, known.is_none(), open_guard);
+        log.discard_deleted_segments();
+        log.account_memory();
+        Ok(log)
+    }
+
+    /// Frees the newest batches of logs that have become idle.
+    pub fn drop_old_batches(&self, now_ms: i64) {
+        self.inner.context.recent.iter().for_each(|recent| recent.drop_old(now_ms));
     }
 
     /// Renames a partition's folder to `….deleted`, and removes it later on another thread. This is for topics that
@@ -424,16 +431,6 @@ impl LogFolder {
     pub(crate) fn context(&self) -> &Context {
         &self.inner.context
     }
-}
-
-/// Raises the process's limit on open files, and returns how many all logs together may have open.
-pub(super) fn open_files_max() -> usize {
-    let limit = disk::raise_open_files_limit().unwrap_or_else(|error| {
-        logging::warn!(%error, "the limit on open files cannot be raised");
-        OTHER_FILES_MIN
-    });
-    let for_logs = limit.saturating_sub(OTHER_FILES_MIN).max(limit / 4);
-    usize::try_from(for_logs).unwrap_or(usize::MAX).min(OPEN_FILES_MAX)
 }
 
 /// "orders-3.0123456789abcdef0123456789abcdef"

@@ -16,10 +16,12 @@
 //! | `recent` | the newest batches in memory, shared by their readers |
 //! | `close_many` | closes all logs of a node |
 //! | `parallel` | many syncs on several threads |
+//! | `shortage` | waits for a descriptor, in steps that cannot be given up |
 
 pub(super) mod journal;
 pub(super) mod parallel;
 pub(super) mod recent;
+pub(super) mod shortage;
 
 pub mod close_many;
 pub mod flusher;

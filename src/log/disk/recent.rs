@@ -2,6 +2,7 @@
 //! these bytes, and read no file.
 
 use bytes::Bytes;
+use highwater_budget::{Lease, Share, pool};
 use highwater_ids::Offset;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,6 +14,8 @@ const BYTES_MAX: usize = 8 << 20;
 pub(crate) const BATCH_BYTES_MAX: usize = BYTES_MAX / 4;
 /// Memory that a kept batch takes beside its bytes.
 const OVERHEAD_BYTES: usize = 256;
+/// The lease changes in steps of this size, because all cores share its counter.
+const LEASE_STEP_BYTES: usize = 64 << 10;
 /// A new batch pushes out those that are older than this. Readers at the end of the log have had them long ago.
 const AGE_MS_MAX: i64 = 250;
 
@@ -32,13 +35,33 @@ pub(crate) struct RecentBatches {
     kept: Mutex<Kept>,
 }
 
-#[derive(Default)]
 struct Kept {
     /// The base offset and the bytes of each batch.
     batches: BTreeMap<Key, (Offset, Bytes)>,
     /// The time of each append in milliseconds, oldest first.
     appended: VecDeque<(i64, Key)>,
     bytes: usize,
+    lease: Lease,
+}
+
+impl Default for Kept {
+    fn default() -> Self {
+        Kept { batches: BTreeMap::new(), appended: VecDeque::new(), bytes: 0, lease: pool(Share::LogCache).charge(0) }
+    }
+}
+
+impl Kept {
+    /// Drops the oldest batches. They leave half of the node's share to the tails, which save more work.
+    fn trim(&mut self, now_ms: i64) {
+        let pool = self.lease.pool();
+        let bytes_max = (self.lease.bytes() + pool.limit() / 2).saturating_sub(pool.used()).min(BYTES_MAX);
+        while let Some((_, key)) =
+            self.appended.pop_front_if(|(at_ms, _)| self.bytes > bytes_max || now_ms - *at_ms > AGE_MS_MAX)
+        {
+            self.bytes -= self.batches.remove(&key).map_or(0, |(_, bytes)| bytes.len() + OVERHEAD_BYTES);
+        }
+        self.lease.resize(self.bytes.next_multiple_of(LEASE_STEP_BYTES));
+    }
 }
 
 impl RecentBatches {
@@ -48,11 +71,13 @@ impl RecentBatches {
         kept.bytes += bytes.len() + OVERHEAD_BYTES;
         kept.batches.insert((version, offsets.end), (offsets.start, bytes));
         kept.appended.push_back((now_ms, (version, offsets.end)));
-        while let Some((_, key)) =
-            kept.appended.pop_front_if(|(at_ms, _)| kept.bytes > BYTES_MAX || now_ms - *at_ms > AGE_MS_MAX)
-        {
-            kept.bytes -= kept.batches.remove(&key).map_or(0, |(_, bytes)| bytes.len() + OVERHEAD_BYTES);
-        }
+        kept.trim(now_ms);
+    }
+
+    pub(crate) fn drop_old(&self, now_ms: i64) {
+        let kept = &mut *self.kept.lock();
+        kept.trim(now_ms);
+        kept.appended.shrink_to(4 * kept.appended.len());
     }
 
     /// Returns the batches that hold `offsets`, as far as they fit into `bytes_max`, and the offset where they end.

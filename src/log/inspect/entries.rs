@@ -11,7 +11,8 @@ use crate::partition::compaction::state::CompactionState;
 use crate::partition::compaction::swap::Swap;
 use crate::partition::epochs::Epochs;
 use crate::partition::producer_snapshot;
-use crate::partition::producers::{Producer, SentBatch};
+use crate::partition::producers::producer::{Producer, SentBatch};
+use crate::partition::recovery_point::file::RecoveryPoint;
 use crate::partition::transactions::aborted_file;
 use crate::partition::transactions::types::AbortedTransaction;
 use crate::segment::offset_index::OffsetIndexRow;
@@ -102,6 +103,15 @@ pub(super) fn decode(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String>
                 number("producers", has_producers.into()),
             ]]
         }
+        FileKind::RecoveryPoint => {
+            let RecoveryPoint { prefix, producers, .. } = RecoveryPoint::decode(bytes).ok_or_else(torn)?;
+            vec![vec![
+                number("segment", prefix.base.0),
+                number("position", prefix.bytes as i64),
+                number("offset", prefix.end.0),
+                number("producers", producers.len() as i64),
+            ]]
+        }
         FileKind::Compaction => {
             let state = CompactionState::decode(bytes).ok_or_else(torn)?;
             vec![state.fields().map(|(name, offset)| number(name, offset.0)).into()]
@@ -131,10 +141,8 @@ pub(super) fn decode(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String>
         }
         FileKind::ProducerSnapshot => {
             let producers = producer_snapshot::decode(bytes).map_err(|error| error.to_string())?;
-            let mut sorted: Vec<_> = producers.iter().collect();
-            sorted.sort_unstable_by_key(|(id, _)| *id);
             let aborted = producers.aborted.iter().flat_map(|index| &index.recent).map(aborted_entry);
-            sorted.into_iter().flat_map(|(id, producer)| producer_entries(id, producer)).chain(aborted).collect()
+            producers.iter().flat_map(|(id, producer)| producer_entries(id, &producer)).chain(aborted).collect()
         }
         FileKind::AbortedTransactions => {
             aborted_file::decode(bytes).ok_or_else(torn)?.1.iter().map(aborted_entry).collect()

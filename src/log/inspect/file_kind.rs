@@ -8,6 +8,7 @@ use crate::disk::journal;
 use crate::partition::checkpoint::{CHECKPOINT_FILE, EPOCH_FILE};
 use crate::partition::compaction::state::COMPACTION_FILE;
 use crate::partition::compaction::swap::SWAP_FILE;
+use crate::partition::recovery_point::file::RECOVERY_POINT_FILE;
 use crate::segment::parse_file_name;
 use highwater_ids::Offset;
 use highwater_platform::disk::TEMPORARY_SUFFIX;
@@ -22,6 +23,7 @@ pub enum FileKind {
     AbortedTransactions,
     Epochs,
     Checkpoint,
+    RecoveryPoint,
     Compaction,
     Swap,
     DamageNote,
@@ -37,9 +39,10 @@ const EXTENSIONS: [(&str, FileKind); 5] = [
     (".aborted", FileKind::AbortedTransactions),
 ];
 
-const NAMES: [(&str, FileKind); 8] = [
+const NAMES: [(&str, FileKind); 9] = [
     (EPOCH_FILE, FileKind::Epochs),
     (CHECKPOINT_FILE, FileKind::Checkpoint),
+    (RECOVERY_POINT_FILE, FileKind::RecoveryPoint),
     (COMPACTION_FILE, FileKind::Compaction),
     (SWAP_FILE, FileKind::Swap),
     (DAMAGE_FILE, FileKind::DamageNote),

@@ -185,6 +185,7 @@ impl PartitionLog {
                 false => AppendError::NoSpace,
             })?;
         }
+        self.producers.bound_history();
         self.append_as_follower(records, now_ms)
     }
 
@@ -273,14 +274,14 @@ impl PartitionLog {
             true => self.context.free_space.ask(length)?,
             false => self.context.free_space.ask_above_reserve(length)?,
         }
-        if self.writer.must_roll(self.active(), &self.config, &self.context.files, length, headers, now_ms) {
+        if self.writer.must_roll(self.active(), &self.config, || self.may_roll(), length, headers, now_ms) {
             self.roll()?;
         }
         let position = self.active().size();
         if self.durable_end() == self.log_end() {
             self.writer.note_durable(position);
         }
-        let (file, is_new) = self.writer.open(self.segments.active())?;
+        let (file, is_new) = self.writer.open(self.segments.active(), &self.context.files)?;
         if is_new {
             // A replay of the journal can make the first file of a log again, but no other one.
             let is_first = self.may_journal_first_flush && self.log_end() == Offset::ZERO && self.generation() == 0;
@@ -336,6 +337,7 @@ impl PartitionLog {
         self.durability.note_roll(old, file);
         self.segments.roll(new);
         self.writer = SegmentWriter::default();
+        self.account_memory();
         self.publish_view();
         Ok(())
     }

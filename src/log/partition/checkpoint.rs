@@ -5,10 +5,12 @@
 //! are durable, and recovery need not check them. So the recovery point is raised only after all of them were synced,
 //! and a crash may come at any moment. It is lowered durably before a truncated log takes new bytes.
 //!
-//! Only a clean close puts the recovery point inside a segment. After a crash it counts as that segment's start.
+//! Only a clean close puts the recovery point inside a segment. After a crash it counts as that segment's start, and
+//! `recovery_point/` tells how much of the segment needs no check.
 
 use super::checksum_line;
 use super::epochs::{DamagedEpochs, Epochs};
+use crate::disk::shortage;
 use highwater_ids::*;
 use highwater_platform::{disk, threads};
 use parking_lot::Mutex;
@@ -183,14 +185,14 @@ impl Checkpoint {
     fn replace_in(&self, state: &mut State, generation: u64, content: Content, epochs: &Epochs) -> io::Result<()> {
         state.generation = generation;
         state.content = content;
-        let written = disk::write_atomic(&self.path(EPOCH_FILE), epochs.encode().as_bytes())
-            .and_then(|()| disk::write_atomic(&self.path(CHECKPOINT_FILE), content.encode().as_bytes()));
+        let write = |name, text: String| shortage::outlast(|| disk::write_atomic(&self.path(name), text.as_bytes()));
+        let written = write(EPOCH_FILE, epochs.encode()).and_then(|()| write(CHECKPOINT_FILE, content.encode()));
         state.is_written = written.is_ok();
         match written {
             Err(error) if disk::is_full(&error) => {
                 state.content.recovery_point = Offset::ZERO;
                 disk::remove_file(&self.path(CHECKPOINT_FILE))?;
-                disk::sync_dir(&self.folder)
+                shortage::outlast(|| disk::sync_dir(&self.folder))
             }
             other => other,
         }

@@ -31,6 +31,7 @@ impl PartitionLog {
     }
 
     fn flush_and_checkpoint(&mut self) -> io::Result<()> {
+        self.discarded.finish(&self.context.remover)?;
         self.empty_tail()?;
         self.release_reserved()?;
         self.flush_now()?;

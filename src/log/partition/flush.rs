@@ -171,7 +171,7 @@ impl PartitionLog {
         if with_active {
             let (segment, size) = (self.active().clone(), self.active().size());
             let file = match self.writer.file() {
-                Some(file) => Some(file.clone()),
+                Some(file) => Some(file),
                 None => (size > 0).then(|| segment.log.get()).transpose()?,
             };
             files.extend(file.clone());
@@ -252,10 +252,13 @@ impl PartitionLog {
         self.active().base >= base && self.has_unsynced_segments()
     }
 
-    /// Whether the records that no flush has covered yet are too many or too old. Only page-cache topics ask, because
-    /// the acknowledgements of synced topics wait for a flush anyway.
+    /// Whether the records that no flush has covered yet are too many or too old, or hold up a recovery point or a
+    /// scarce descriptor. Only page-cache topics ask, because synced topics flush anyway.
     pub fn exceeds_flush_limits(&self, now_ms: i64) -> bool {
-        self.durability.exceeds_limits(&self.config, self.log_end(), now_ms)
+        let is_wanted =
+            self.durable_end() < self.recovery_point.flush_wanted_to || self.context.files.holds_too_many_active();
+        is_wanted && self.durable_end() < self.log_end()
+            || self.durability.exceeds_limits(&self.config, self.log_end(), now_ms)
     }
 
     /// Whether time alone will make a flush due.

@@ -128,6 +128,7 @@ impl PartitionLog {
         self.empty_tail()?;
         let (epochs, from, plans) = self.patch_planner().plan_lower_epochs(&self.folder, latest, newest)?;
         self.context.journal.release(self.id).map_err(|error| self.offline_after(error))?;
+        self.remove_recovery_point().map_err(|error| self.offline_after(error))?;
         // Sync now: a record that is appended in this epoch must not be on the disk behind one of a later epoch.
         for (file, wrong_epochs) in plans {
             let stamped =

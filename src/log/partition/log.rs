@@ -5,12 +5,15 @@
 
 use super::checkpoint::{Checkpoint, Content};
 use super::compaction::state::{CompactionFile, CompactionState};
+use super::discarded::DiscardedFiles;
 use super::durability::Durability;
 use super::epochs::Epochs;
 use super::integrity::Integrity;
 use super::producer_snapshot::Snapshots;
 use super::producers::Producers;
 use super::reader::LogReader;
+use super::recovery_point::file::SegmentPrefix;
+use super::recovery_point::state::RecoveryPointState;
 use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
 use super::tiering::UploadSource;
@@ -23,6 +26,7 @@ use crate::damage::Damage;
 use crate::disk::folder::context::Context;
 use crate::disk::folder::open_logs::OpenLogGuard;
 use crate::segment::{Segment, tail};
+use highwater_budget::{Lease, Share, pool};
 use highwater_ids::*;
 use highwater_platform::disk;
 use highwater_platform::threads;
@@ -51,6 +55,12 @@ pub struct PartitionLog {
     pub(super) epochs: Epochs,
     pub(super) producers: Producers,
     pub(super) snapshots: Snapshots,
+    pub(super) recovery_point: RecoveryPointState,
+    pub(super) discarded: DiscardedFiles,
+    /// The state of no producer rests on a batch below this offset.
+    pub(super) producers_start: Offset,
+    /// The memory of the replica, but for its producers and records.
+    pub(super) memory: Lease,
 
     /// The parts that readers, compaction and flushes use without the log's lock.
     pub(super) published: Arc<Published>,
@@ -68,7 +78,7 @@ pub struct PartitionLog {
     pub(super) may_use_reserve: bool,
     /// The log was closed, or had a disk error.
     offline: bool,
-    /// Marks the log as open. The folder can open it again once this is dropped.
+    /// Marks the log as open. The folder can open it again once this is dropped, so it is the last field.
     open_guard: Option<OpenLogGuard>,
 }
 
@@ -82,6 +92,7 @@ pub(crate) struct Opened {
     pub producers: Producers,
     pub snapshots: BTreeSet<Offset>,
     pub checkpoint: Content,
+    pub recovery_point: Option<SegmentPrefix>,
     pub compaction: CompactionState,
     /// The length of the active segment's file, if a recovery has checked it. Zeros may follow its batches.
     pub recovered_length: Option<u64>,
@@ -110,6 +121,10 @@ impl PartitionLog {
             durability: Durability::new(opened.log_end, is_folder_new),
             integrity: Integrity::new(opened.damage),
             snapshots: Snapshots::new(folder.clone(), opened.snapshots),
+            recovery_point: RecoveryPointState::new(opened.recovery_point),
+            discarded: DiscardedFiles::new(folder.clone()),
+            producers_start: opened.producers.first_offset().unwrap_or(opened.log_end),
+            memory: pool(Share::Logs).charge(0),
             published: Arc::new(Published::new(segments.view(&opened.epochs), opened.log_end, recent)),
             compaction: Arc::new(CompactionFile::new(folder.clone(), opened.compaction)),
             checkpoint: Arc::new(Checkpoint::new(folder.clone(), opened.checkpoint)),
@@ -268,7 +283,7 @@ impl PartitionLog {
 
     /// Forgets the aborted transactions that ended below `offset`. The log must hold none of their records any more.
     pub fn forget_aborted_below(&mut self, offset: Offset) {
-        self.producers.forget_aborted_below(offset, &self.folder);
+        self.producers.forget_aborted_below(offset, &self.folder, &self.context.remover);
     }
 
     pub(super) fn spill_aborted(&mut self) -> io::Result<()> {
@@ -299,6 +314,7 @@ impl PartitionLog {
     /// Shows a log that was cut or rewritten to its readers, and voids the reads, flushes and passes under way.
     pub(super) fn begin_generation(&mut self) {
         self.generation += 1;
+        self.recovery_point.flush_wanted_to = Offset::ZERO;
         self.show_to_readers();
     }
 

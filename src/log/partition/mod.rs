@@ -22,6 +22,7 @@
 //! | `integrity` | known damage, and repairs that are not durable yet |
 //! | `epochs`, `producers`, `producer_snapshot` | leader epochs; the last batches of idempotent producers |
 //! | `transactions/` | the last stable offset, and the index of aborted transactions |
+//! | `discarded` | deleted segments that the remover has yet to take away |
 //! | `view` | the state that readers see |
 //! | `checkpoint`, `checksum_line` | the recovery point and the log start on the disk |
 //!
@@ -33,6 +34,8 @@
 //! | `close` | closing, and moving to another log directory |
 //! | `truncation`, `retention` | removing the end of a log or all of it; removing its start |
 //! | `compaction/` | keeps the newest record of each key |
+//! | `recovery_point/` | spares a start after a crash most of the active segment |
+//! | `memory` | the log's part of the node's memory; the expiry of producers |
 //! | `known_damage` | flipped bits: noted, filled in place or cut off |
 //!
 //! The other files work without the log.
@@ -45,10 +48,12 @@
 //! | `scrub`, `patch` | finding flipped bits; planning their repair |
 
 mod checksum_line;
+mod discarded;
 mod durability;
 mod empty_batches;
 mod integrity;
 mod known_damage;
+mod memory;
 mod retention;
 mod segment_age;
 mod segment_list;
@@ -70,6 +75,7 @@ pub mod flush;
 pub mod log;
 pub mod patch;
 pub mod reader;
+pub mod recovery_point;
 pub mod scrub;
 pub mod tiering;
 pub mod timestamps;

@@ -7,10 +7,12 @@
 //! Version 2 is for logs with transactions. It adds a coordinator epoch to each producer, and three counted lists at
 //! the end: markers that may not be replicated, and the blocks and the recent rows of aborted transactions.
 
-use super::producers::{BATCHES_REMEMBERED, PRODUCERS_MAX, Producer, Producers, SentBatch};
+use super::producers::producer::{BATCHES_REMEMBERED, Producer, SentBatch};
+use super::producers::{PRODUCERS_MAX, Producers};
 use super::transactions::aborted::{AbortedIndex, Block};
 use super::transactions::aborted_file::{decode_row, encode_rows};
 use super::transactions::unstable::Ended;
+use crate::disk::shortage;
 use crate::error::ReadError;
 use crate::segment::walk::{LocatedBatch, Walk};
 use crate::segment::{Segment, file_name};
@@ -20,7 +22,7 @@ use highwater_platform::disk;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_records::batch::BatchHeader;
 use highwater_records::control::{Marker, marker_in};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
@@ -30,6 +32,14 @@ const VERSION: u8 = 1;
 const VERSION_WITH_TRANSACTIONS: u8 = 2;
 const HEAD_BYTES: usize = 5;
 const BATCH_BYTES: usize = 24;
+/// The most bytes of one producer.
+pub(super) const PRODUCER_BYTES_MAX: u64 = (31 + BATCHES_REMEMBERED * BATCH_BYTES) as u64;
+/// A snapshot up to this size takes no more of the disk than an empty one.
+const SMALL_BYTES: u64 = 4_096;
+/// An old snapshot stays only if it saves reading this many times its own size.
+const LOG_BYTES_PER_BYTE: u64 = 64;
+/// The most snapshots that one call removes under the log's lock.
+const THINNED_MAX: usize = 16;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the producer snapshot is damaged: {0}")]
@@ -40,10 +50,7 @@ pub(crate) fn encode(producers: &Producers) -> Vec<u8> {
     bytes.push(if producers.has_transactions { VERSION_WITH_TRANSACTIONS } else { VERSION });
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&(producers.len() as u32).to_be_bytes());
-    // Sorted, so that the same state gives the same bytes.
-    let mut sorted: Vec<_> = producers.iter().collect();
-    sorted.sort_unstable_by_key(|(id, _)| *id);
-    for (id, producer) in sorted {
+    for (id, producer) in producers.iter() {
         bytes.extend_from_slice(&id.0.to_be_bytes());
         bytes.extend_from_slice(&producer.epoch.0.to_be_bytes());
         bytes.extend_from_slice(&producer.seen_ms.to_be_bytes());
@@ -149,11 +156,45 @@ fn decode_transactions(cursor: &mut Cursor<'_>, producers: &mut Producers) -> Re
 pub(super) struct Snapshots {
     folder: Arc<Path>,
     offsets: BTreeSet<Offset>,
+    /// The sizes of the snapshots that are not small.
+    large: BTreeMap<Offset, u64>,
 }
 
 impl Snapshots {
     pub(crate) fn new(folder: Arc<Path>, offsets: BTreeSet<Offset>) -> Snapshots {
-        Snapshots { folder, offsets }
+        let sized = |offset: &Offset| Some((*offset, disk::len(&folder.join(file_name(*offset, "snapshot"))).ok()?));
+        let large = offsets.iter().filter_map(sized).filter(|(_, bytes)| *bytes > SMALL_BYTES).collect();
+        Snapshots { folder, offsets, large }
+    }
+
+    /// Returns the size of a snapshot, or 0 if it is small or missing.
+    pub(crate) fn bytes_at(&self, offset: Offset) -> u64 {
+        self.large.get(&offset).copied().unwrap_or(0)
+    }
+
+    /// Removes large snapshots that lie close together, at the starts of these segments. The first one stays, because
+    /// no batch can replace it.
+    pub(crate) fn thin_out(&mut self, segments: &[Arc<Segment>]) {
+        if self.large.is_empty() {
+            return;
+        }
+        let (mut saved_bytes, mut removed) = (0, 0);
+        for pair in segments.windows(2) {
+            saved_bytes += pair[0].size();
+            if self.bytes_at(pair[1].base) * LOG_BYTES_PER_BYTE > saved_bytes && removed < THINNED_MAX {
+                self.remove_at(pair[1].base);
+                removed += 1;
+            } else if self.contains(pair[1].base) {
+                saved_bytes = 0;
+            }
+        }
+    }
+
+    /// Stops listing the snapshots below `offset`, and returns their offsets. The caller removes the files.
+    pub(crate) fn take_below(&mut self, offset: Offset) -> BTreeSet<Offset> {
+        self.large = self.large.split_off(&offset);
+        let kept = self.offsets.split_off(&offset);
+        std::mem::replace(&mut self.offsets, kept)
     }
 
     pub(crate) fn contains(&self, offset: Offset) -> bool {
@@ -185,6 +226,10 @@ impl Snapshots {
             false => disk::write_atomic_unsynced(&path, &bytes)?,
         }
         self.offsets.insert(offset);
+        match bytes.len() as u64 {
+            ..=SMALL_BYTES => self.large.remove(&offset),
+            length => self.large.insert(offset, length),
+        };
         Ok(())
     }
 
@@ -198,6 +243,7 @@ impl Snapshots {
     /// that it cannot trust.
     pub(crate) fn remove_at(&mut self, offset: Offset) {
         self.offsets.remove(&offset);
+        self.large.remove(&offset);
         if let Err(error) = disk::remove_file(&self.path(offset)) {
             logging::warn!(
                 folder = %self.folder.display(), %error,
@@ -213,7 +259,8 @@ impl Snapshots {
 
 /// Returns `None` if there is no good snapshot for this offset.
 pub(super) fn load_snapshot(folder: &Path, offset: Offset) -> Option<Producers> {
-    let bytes = disk::read_file(&folder.join(file_name(offset, "snapshot"))).ok().flatten()?;
+    // A shortage must not look like a missing snapshot, because the state without it may lack producers.
+    let bytes = shortage::outlast(|| disk::read_file(&folder.join(file_name(offset, "snapshot")))).ok().flatten()?;
     match decode(&bytes) {
         Ok(producers) => Some(producers),
         Err(error) => {
@@ -245,7 +292,7 @@ pub(super) fn load_producers(
 }
 
 /// Takes the batches in `from..to` into the producer state, by their headers. If `last_size` is given, only so many
-/// bytes of the last segment are read.
+/// bytes of the last segment are read. `prune` runs after each batch, with the id of its producer.
 pub(super) fn rebuild_producers(
     producers: &mut Producers,
     segments: &[Arc<Segment>],
@@ -253,6 +300,7 @@ pub(super) fn rebuild_producers(
     from: Offset,
     to: Offset,
     now_ms: i64,
+    prune: impl Fn(&mut Producers, ProducerId),
 ) -> Result<(), ReadError> {
     if from >= to {
         return Ok(());
@@ -271,6 +319,7 @@ pub(super) fn rebuild_producers(
                 return Ok(());
             }
             take_in(producers, &walk, &step, now_ms)?;
+            prune(producers, step.header.producer_id);
         }
     }
     Ok(())

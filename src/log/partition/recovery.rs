@@ -4,6 +4,8 @@
 //! batch, cuts the log at the first that is bad or partial, rebuilds indexes, epochs and producers from the headers,
 //! and syncs the remaining log before anyone reads it.
 //!
+//! The part of that segment below the file `recovery-point` is not read (`recovery_point/`).
+//!
 //! Many logs share one sync before the first is opened (`folder/shared_sync`). If only the active segment of such a log
 //! is checked, and it is whole, the recovery writes nothing.
 
@@ -14,6 +16,7 @@ use super::epochs::Epochs;
 use super::log::Opened;
 use super::producer_snapshot::{self, load_producers, load_snapshot, rebuild_producers};
 use super::producers::Producers;
+use super::recovery_point::file::{RECOVERY_POINT_FILE, RecoveryPoint};
 use super::scrub::first_damage;
 use super::view::View;
 use crate::config::LogConfig;
@@ -36,6 +39,10 @@ use std::sync::atomic::Ordering;
 
 /// Largest segment, in bytes, that is walked if it has no offset index. For a larger one the index is made again.
 const BYTES_WITHOUT_INDEX_MAX: u64 = 1024 * 1024;
+/// The most files that stay open for their sync.
+const UNSYNCED_FILES_MAX: usize = 8;
+/// After a power cut, the time of a file may be this much older than its last write.
+const FILE_TIME_LAG_MS: i64 = 60_000;
 
 /// Opens the log in `folder`, which exists. `clean` says that the node's last stop was clean.
 pub(crate) fn open(
@@ -64,7 +71,11 @@ pub(crate) fn open(
         None => None,
     };
     let recovery = Recovery { folder, context, config, compaction, is_durable, is_synced: is_durable && clean, now_ms };
+    // After a disk error or known damage, every byte of the segment is in doubt.
+    let is_trusted = files.has_recovery_point && !context.may_have_lost_writes && noted.is_none();
+    let point = if is_trusted { RecoveryPoint::load(folder)? } else { None };
     if files.bases.is_empty() {
+        recovery.remove_point(&files)?;
         if compaction != CompactionState::default() {
             // A crash came between the removal of all records and that of the file.
             state::remove(folder)?;
@@ -76,16 +87,26 @@ pub(crate) fn open(
         && let (Some(checkpoint), Some(epochs)) = (checkpoint, epochs.clone())
         && let Some(opened) = recovery.trust_files(&files, checkpoint, epochs)?
     {
-        return recovery.with_notes(opened, noted);
+        let active = &opened.segments[opened.segments.len() - 1];
+        // An index that was made again has other rows.
+        let recovery_point = point.map(|point| point.prefix).filter(|prefix| {
+            prefix.base == active.base
+                && prefix.bytes <= active.size()
+                && !files.lacks_index(active.base, active.size())
+        });
+        if recovery_point.is_none() {
+            recovery.remove_point(&files)?;
+        }
+        return recovery.with_notes(Opened { recovery_point, ..opened }, noted);
     }
-    let opened = match recovery.recover(&files, checkpoint, epochs) {
+    let opened = match recovery.recover(&files, checkpoint, epochs, point) {
         Err(ReadError::Damaged(reason)) => {
             logging::warn!(
                 folder = %folder.display(), reason,
                 "the log is damaged below its recovery point: all of it is checked"
             );
             // The first attempt may have made files, and the checkpoint must be replaced.
-            Recovery { is_durable: false, ..recovery }.recover(&list_log_files(folder, context)?, None, None)?
+            Recovery { is_durable: false, ..recovery }.recover(&list_log_files(folder, context)?, None, None, None)?
         }
         other => other?,
     };
@@ -102,6 +123,7 @@ struct LogFiles {
     indexes: BTreeSet<Offset>,
     time_indexes: BTreeSet<Offset>,
     snapshots: BTreeSet<Offset>,
+    has_recovery_point: bool,
 }
 
 impl LogFiles {
@@ -133,6 +155,7 @@ fn list_log_files(folder: &Path, context: &Context) -> io::Result<LogFiles> {
             Some((_, "txnindex" | "aborted")) => {}
             _ if name.ends_with(disk::TEMPORARY_SUFFIX) => disk::remove_file(&folder.join(&name))?,
             _ if name.ends_with(DELETED_SUFFIX) => context.remover.remove(folder.join(&name)),
+            _ if name == RECOVERY_POINT_FILE => files.has_recovery_point = true,
             _ if [CHECKPOINT_FILE, EPOCH_FILE, DAMAGE_FILE, COMPACTION_FILE].contains(&name.as_str()) => {}
             _ => logging::warn!(folder = %folder.display(), name, "an unknown file is left alone"),
         }
@@ -198,7 +221,7 @@ impl Recovery<'_> {
         let size = disk::len(&self.folder.join(file_name(last, "log")))?;
         // Look at the end first, so that no index is made for a segment that is checked anyway.
         let active = Segment::existing(&self.context.files, self.folder, last, size);
-        if !ends_at(&active, log_end) || checkpoint.log_start > log_end {
+        if !active.ends_at(log_end) || checkpoint.log_start > log_end {
             return Ok(None);
         }
         let mut segments = Vec::with_capacity(files.bases.len());
@@ -227,6 +250,7 @@ impl Recovery<'_> {
         files: &LogFiles,
         checkpoint: Option<Content>,
         stored_epochs: Option<Epochs>,
+        point: Option<RecoveryPoint>,
     ) -> Result<Opened, ReadError> {
         let bases = &files.bases;
         // Without a checkpoint, or without the epochs before it, recovery can only begin with the first batch.
@@ -248,9 +272,15 @@ impl Recovery<'_> {
         for base in &bases[..start] {
             segments.push(self.existing(files, *base)?);
         }
-        let (from, mut producers) =
-            load_producers(self.folder, &snapshots, bases[start], self.compaction.removed_tombstones_end);
-        rebuild_producers(&mut producers, &segments, None, from, bases[start], self.now_ms)?;
+        let (mut producers, mut resumed, kept_point);
+        if let Some((segment, point)) = self.resume(point.filter(|point| point.prefix.base == bases[start]))? {
+            (epochs, producers) = (point.epochs, point.producers);
+            (resumed, kept_point) = (Some((segment, point.prefix.end)), Some(point.prefix));
+        } else {
+            self.remove_point(files)?;
+            producers = self.producers_behind(&segments, &snapshots, bases[start])?;
+            (resumed, kept_point) = (None, None);
+        }
 
         let (mut next, mut damage) = (bases[start], None);
         let (mut is_unchanged, mut length) = (self.is_durable && start + 1 == bases.len(), 0);
@@ -273,8 +303,8 @@ impl Recovery<'_> {
                 snapshots.insert(*base);
             }
             let next_base = bases.get(index + 1).copied();
-            files.remove_indexes(self.folder, *base)?;
-            let checked = self.recover_segment(*base, next_base, &mut epochs, &mut producers)?;
+            let known = resumed.take().map_or_else(|| self.unchecked(files, *base), Ok)?;
+            let checked = self.recover_segment(known, next_base, &mut epochs, &mut producers)?;
             let CheckedSegment { segment, end, .. } = checked;
             (damage, length) = (checked.lost, checked.length);
             is_unchanged &= !checked.was_cut;
@@ -286,11 +316,11 @@ impl Recovery<'_> {
             }
             segments.push(segment);
             next = end;
+            if dirty.len() >= UNSYNCED_FILES_MAX {
+                self.sync_each(std::mem::take(&mut dirty))?;
+            }
         }
-        for file in dirty {
-            // A failed sync is final, even for want of space (rule 19): it must not be tried again.
-            self.offline_if_failed(file.sync_data().map_err(final_unless_open_failure))?;
-        }
+        self.sync_each(dirty)?;
 
         let log_start = checkpoint.map_or(Offset::ZERO, |c| c.log_start).max(segments[0].base).min(next);
         epochs.truncate_start(log_start);
@@ -307,7 +337,67 @@ impl Recovery<'_> {
         let (log_end, checkpoint) = (next, content);
         let opened =
             Opened { segments, log_start, log_end, epochs, producers, snapshots, checkpoint, ..Opened::default() };
-        Ok(Opened { damage, recovered_length: Some(length), ..opened })
+        Ok(Opened { damage, recovered_length: Some(length), recovery_point: kept_point, ..opened })
+    }
+
+    /// Opens the part of a segment that a recovery point covers. Returns `None` if the point cannot be trusted.
+    fn resume(&self, point: Option<RecoveryPoint>) -> io::Result<Option<(Arc<Segment>, RecoveryPoint)>> {
+        let Some(point) = point else { return Ok(None) };
+        if !self.is_synced {
+            self.agree_with_disk(&File::open(&self.folder.join(file_name(point.prefix.base, "log")))?)?;
+            // A failed write-back may have hit the block in which the point lies.
+            if Damage::load(self.folder)?.is_some() {
+                return Ok(None);
+            }
+        }
+        Ok(point.prefix.open(&self.context.files, self.folder)?.map(|segment| (segment, point)))
+    }
+
+    /// Opens a segment that is checked from its beginning, and returns it with that offset.
+    fn unchecked(&self, files: &LogFiles, base: Offset) -> io::Result<(Arc<Segment>, Offset)> {
+        files.remove_indexes(self.folder, base)?;
+        let segment = Segment::empty(&self.context.files, self.folder, base);
+        let file = segment.log.get()?;
+        if !self.is_synced && !file.is_empty()? {
+            self.agree_with_disk(&file)?;
+        }
+        Ok((segment, base))
+    }
+
+    /// Removes a recovery point that is not used, because the log may change below it.
+    fn remove_point(&self, files: &LogFiles) -> io::Result<()> {
+        match files.has_recovery_point {
+            true => self.offline_if_failed(RecoveryPoint::remove(self.folder, &self.context.files)),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the producers to which these segments lead, which end at `end`.
+    fn producers_behind(
+        &self,
+        segments: &[Arc<Segment>],
+        snapshots: &BTreeSet<Offset>,
+        end: Offset,
+    ) -> Result<Producers, ReadError> {
+        let (from, mut producers) = load_producers(self.folder, snapshots, end, self.compaction.removed_tombstones_end);
+        let first = segments.partition_point(|segment| segment.base <= from).saturating_sub(1);
+        for one in segments[first..].chunks(1) {
+            rebuild_producers(&mut producers, one, None, from, end, self.written_ms(&one[0]), |it, _| {
+                it.bound_history()
+            })?;
+        }
+        Ok(producers)
+    }
+
+    /// Returns the latest time at which this node may have appended to the segment. Its producers expire from then on.
+    fn written_ms(&self, segment: &Segment) -> i64 {
+        let modified_ms = disk::modified_ms(&segment.log.path()).ok().filter(|modified_ms| *modified_ms > 0);
+        modified_ms.map_or(self.now_ms, |modified_ms| modified_ms.saturating_add(FILE_TIME_LAG_MS).min(self.now_ms))
+    }
+
+    /// A failed sync is final, even for want of space (rule 19): it must not be tried again.
+    fn sync_each(&self, files: Vec<Arc<File>>) -> io::Result<()> {
+        files.iter().try_for_each(|file| self.offline_if_failed(file.sync_data().map_err(final_unless_open_failure)))
     }
 
     /// Brings the notes beside the log in line with the log that was found: its compaction, and the damage that an
@@ -371,20 +461,16 @@ impl Recovery<'_> {
         }
     }
 
-    /// Scans one segment, cuts it at the first bad batch, and rebuilds its indexes.
+    /// Scans a segment behind its known batches, which end at `from`. Cuts it at the first bad batch, and indexes it.
     fn recover_segment(
         &self,
-        base: Offset,
+        (segment, from): (Arc<Segment>, Offset),
         next_base: Option<Offset>,
         epochs: &mut Epochs,
         producers: &mut Producers,
     ) -> io::Result<CheckedSegment> {
-        let segment = Segment::empty(&self.context.files, self.folder, base);
-        let file = segment.log.get()?;
+        let (base, file, written_ms) = (segment.base, segment.log.get()?, self.written_ms(&segment));
         let length = file.len()?;
-        if length > 0 && !self.is_synced {
-            self.agree_with_disk(&file)?;
-        }
         let mut since_index = 0;
         let newest_epoch = epochs.latest().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
         let first_of = |base| Place { gaps_end: self.compaction.gaps_end, ..Place::at(base) };
@@ -394,11 +480,12 @@ impl Recovery<'_> {
             }
             None => None,
         };
-        let end = scan(&file, first_of(base), newest_epoch, successor, |header, position| {
+        let end = scan(&file, segment.size(), first_of(from), newest_epoch, successor, |header, position| {
             segment.note(header, position, &mut since_index, self.config.index_interval_bytes)?;
             self.offline_if_failed(segment.spill_if_many())?;
             epochs.assign(header.leader_epoch, header.base_offset);
-            producers.remember(header, producer_snapshot::read_marker(&file, header, position)?, self.now_ms);
+            producers.remember(header, producer_snapshot::read_marker(&file, header, position)?, written_ms);
+            producers.bound_history();
             Ok(())
         })?;
         if let Some(reason) = &end.damage {
@@ -471,15 +558,4 @@ impl Recovery<'_> {
 /// is.
 fn final_unless_open_failure(error: io::Error) -> io::Error {
     if disk::is_open_failure(&error) { error } else { io::Error::other(error) }
-}
-
-/// Whether the segment's batches end at `end`. This looks only at the last few of them.
-fn ends_at(segment: &Segment, end: Offset) -> bool {
-    if segment.size() == 0 {
-        return segment.base == end;
-    }
-    match segment.locate(Offset(end.0 - 1)) {
-        Ok(Some(step)) => step.end() == segment.size() && step.header.end_offset() == end,
-        _ => false,
-    }
 }

@@ -9,6 +9,7 @@ use crate::segment::Segment;
 use highwater_ids::*;
 use highwater_platform::{clock, disk, threads};
 use std::io;
+use std::sync::Arc;
 
 /// The facts about a sealed segment by which retention decides.
 #[derive(Clone, Copy, Debug)]
@@ -34,30 +35,19 @@ fn newest_ms(segment: &Segment, from_write: bool) -> io::Result<i64> {
     }
 }
 
-/// Returns how many of the oldest sealed segments are removed. Segments go in order: one that must stay keeps all after
-/// it.
-fn count_removable(
-    sealed: &[SegmentSummary],
+/// Whether the oldest segment of a log of `total_bytes` is removed. A segment that must stay keeps all after it.
+fn is_removable(
+    oldest: SegmentSummary,
     total_bytes: u64,
     config: &LogConfig,
     log_start: Offset,
     high_watermark: Offset,
     now_ms: i64,
-) -> usize {
-    let mut left = total_bytes;
-    let mut count = 0;
-    for segment in sealed {
-        let deleted = segment.end <= log_start;
-        let too_old = config.retention_ms >= 0 && now_ms.saturating_sub(segment.newest_ms) > config.retention_ms;
-        let bytes_after = left.saturating_sub(segment.bytes);
-        let too_much = u64::try_from(config.retention_bytes).is_ok_and(|max| bytes_after >= max);
-        if segment.end > high_watermark || !(deleted || (config.delete && (too_old || too_much))) {
-            break;
-        }
-        left = bytes_after;
-        count += 1;
-    }
-    count
+) -> bool {
+    let too_old = config.retention_ms >= 0 && now_ms.saturating_sub(oldest.newest_ms) > config.retention_ms;
+    let too_much =
+        u64::try_from(config.retention_bytes).is_ok_and(|max| total_bytes.saturating_sub(oldest.bytes) >= max);
+    oldest.end <= high_watermark && (oldest.end <= log_start || (config.delete && (too_old || too_much)))
 }
 
 impl PartitionLog {
@@ -67,7 +57,7 @@ impl PartitionLog {
         if self.is_offline() {
             return Ok(0);
         }
-        self.producers.expire(now_ms, self.config.producer_id_expiration_ms);
+        self.expire_producers(now_ms, i64::MAX);
         self.producers.keep_within(self.config.producers_max, &self.folder);
         self.forget_replicated_markers(high_watermark);
         // A recovery or a truncation leaves the rows in memory. The next append reports a failed disk.
@@ -79,7 +69,7 @@ impl PartitionLog {
         if self.must_roll_by_time(now_ms)? {
             match self.roll() {
                 // On a full disk the sealed segments can still go.
-                Err(error) if !disk::is_full(&error) => return Err(error),
+                Err(error) if !disk::is_transient(&error) => return Err(error),
                 _ => {}
             }
         }
@@ -101,15 +91,17 @@ impl PartitionLog {
 
     /// Returns how many of the oldest segments retention removes now.
     fn count_due(&self, now_ms: i64, high_watermark: Offset) -> io::Result<usize> {
-        if self.segments.len() == 1 {
-            return Ok(0);
-        }
-        let mut sealed = Vec::with_capacity(self.segments.len() - 1);
-        for pair in self.segments.windows(2) {
+        // The search ends at the first segment that stays, because the time of each may take a system call.
+        let (mut bytes, start) = (self.segments.bytes(), self.log_start());
+        for (count, pair) in self.segments.windows(2).enumerate() {
             let newest_ms = newest_ms(&pair[0], self.config.ages_from_write)?;
-            sealed.push(SegmentSummary { end: pair[1].base, bytes: pair[0].size(), newest_ms });
+            let oldest = SegmentSummary { end: pair[1].base, bytes: pair[0].size(), newest_ms };
+            if !is_removable(oldest, bytes, &self.config, start, high_watermark, now_ms) {
+                return Ok(count);
+            }
+            bytes -= oldest.bytes;
         }
-        Ok(count_removable(&sealed, self.segments.bytes(), &self.config, self.log_start(), high_watermark, now_ms))
+        Ok(self.segments.len() - 1)
     }
 
     /// Whether the active segment must be rolled. It must if it is older than segment.ms, by the clock or by its
@@ -127,7 +119,13 @@ impl PartitionLog {
             && now_ms.saturating_sub(newest_ms(active, self.config.ages_from_write)?) > self.config.retention_ms;
         let age = &self.writer.age;
         let spans_too_long = active.newest()?.is_some_and(|(newest_ms, _)| age.is_old_for(&self.config, newest_ms));
-        Ok(expired || spans_too_long || age.is_old(&self.config, now_ms))
+        let is_old = spans_too_long || age.is_old(&self.config, now_ms);
+        // Compaction must reach records in time, and joins small segments itself.
+        let must_grow = !self.config.compact && self.must_grow();
+        if must_grow && (is_old || active.size() > self.config.segment_bytes) {
+            self.memory.pool().refuse();
+        }
+        Ok(expired || is_old && !must_grow)
     }
 
     /// Returns the new log start, to be written down before [`advance_log_start`](PartitionLog::advance_log_start).
@@ -158,30 +156,41 @@ impl PartitionLog {
     /// the first segment left, or later.
     fn drop_oldest(&mut self, count: usize) -> io::Result<u64> {
         let removed = self.segments.remove_oldest(count);
-        let (freed, first_base) = (bytes_of(&removed), self.segments[0].base);
+        let freed = bytes_of(&removed);
         self.publish_view();
         if count > 0 {
             self.published.restart_reads();
         }
         self.epochs.truncate_start(self.log_start());
         self.forget_aborted_below(self.log_start());
-        self.durability.retain_sealed(|base| base >= first_base);
         match self.checkpoint.note_log_start(self.log_start()) {
             // A full disk, or too many open files, must not keep records from being deleted.
             Err(error) if !disk::is_transient(&error) => return Err(error),
             _ => {}
         }
-        self.snapshots.remove(..first_base, |_| true);
-        for segment in &removed {
-            segment.remove(&self.folder, &self.context.remover)?;
-        }
-        // Drop the segments on the remover's thread: closing a removed file for the last time waits until the disk has
-        // freed its blocks.
-        self.context.remover.close_later(Box::new(removed));
+        self.discard(removed);
         if self.damage().is_some_and(|damage| !damage.is_cut()) {
             self.drop_damage_outside();
         }
         Ok(freed)
+    }
+
+    /// Removes the segments below the log start that an earlier run has left.
+    pub(crate) fn discard_deleted_segments(&mut self) {
+        let removed = self.segments.remove_oldest(self.segments.count_below(self.log_start()));
+        self.publish_view();
+        self.discard(removed);
+    }
+
+    /// Hands former first segments to the remover. Unsynced ones are still flushed, because a recovery that found one
+    /// of them torn would cut off all later records.
+    fn discard(&mut self, removed: Vec<Arc<Segment>>) {
+        let snapshots = self.snapshots.take_below(self.segments[0].base);
+        if !removed.is_empty() || !snapshots.is_empty() {
+            self.discarded.add(removed.iter().map(|segment| segment.base).chain(snapshots), &self.context.remover);
+            // Closing a removed file for the last time waits until the disk has freed its blocks.
+            self.context.remover.close_later(Box::new(removed));
+        }
     }
 
     /// Returns the end of the last sealed segment that ends at or below `upper`, or else the first segment's base.
@@ -241,6 +250,22 @@ mod tests {
         let sealed = ages(&[(10, 100, 1_000), (20, 100, 5_000), (30, 100, 2_000), (40, 100, 9_000)]);
         // The active segment has 50 bytes.
         count_removable(&sealed, 450, config, Offset(log_start), Offset(high_watermark), 10_000)
+    }
+
+    fn count_removable(
+        sealed: &[SegmentSummary],
+        mut bytes: u64,
+        config: &LogConfig,
+        start: Offset,
+        high: Offset,
+        now_ms: i64,
+    ) -> usize {
+        let goes = |oldest: &&SegmentSummary| {
+            let goes = is_removable(**oldest, bytes, config, start, high, now_ms);
+            bytes = bytes.saturating_sub(oldest.bytes);
+            goes
+        };
+        sealed.iter().take_while(goes).count()
     }
 
     #[test]

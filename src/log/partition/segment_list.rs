@@ -129,6 +129,7 @@ impl SegmentList {
     pub(crate) fn remove_oldest(&mut self, count: usize) -> Vec<Arc<Segment>> {
         assert!(count < self.segments.len(), "the active segment is never removed");
         let removed: Vec<Arc<Segment>> = self.segments.drain(..count).collect();
+        self.segments.shrink_to(2 * self.segments.len());
         self.start = self.start.max(self.segments[0].base);
         self.bytes -= bytes_of(&removed);
         removed

@@ -32,6 +32,7 @@ impl DetachedProducers {
 
     pub fn take_in(&mut self, header: &BatchHeader, batch: &[u8], now_ms: i64) {
         self.0.remember(header, marker_in(header, batch), now_ms);
+        self.0.bound_history();
     }
 
     /// Returns the first offset and the producer of each open transaction.
@@ -86,7 +87,7 @@ impl UploadSource {
     pub fn producers_at(&self, offset: Offset, now_ms: i64) -> Result<DetachedProducers, ReadError> {
         self.reader.published.read_consistently(|view, _| {
             let (from, mut producers) = self.snapshots.load(offset, self.removed_markers_end);
-            rebuild_producers(&mut producers, &view.segments, None, from, offset, now_ms)?;
+            rebuild_producers(&mut producers, &view.segments, None, from, offset, now_ms, |it, _| it.bound_history())?;
             Ok(DetachedProducers(producers))
         })
     }

@@ -8,10 +8,11 @@ use crate::segment::walk::{LocatedBatch, Walk};
 use highwater_ids::*;
 use highwater_records::batch::{BatchHeader, TimestampType};
 use highwater_records::error::RecordError;
-use highwater_records::record::Records;
+use highwater_records::leased;
+use highwater_records::scan::scan;
 use std::io;
 
-/// Most bytes that a search decompresses of one batch. For a larger batch it returns the first record.
+/// Most bytes that a search decompresses of one batch, piece by piece. Beyond them it returns the first record.
 const DECOMPRESSED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Markers and aborted batches that one search passes at most. It then takes the next batch for a waiting one.
 const SKIPPED_BATCHES_MAX: usize = 10_000;
@@ -139,6 +140,7 @@ fn first_in_batch(
     if bytes.len() < length {
         return Err(ReadError::Disk(io::ErrorKind::UnexpectedEof.into()));
     }
+    let _memory = leased::for_scan(&bytes);
     first_record(&step.header, &bytes, timestamp_ms, from)
 }
 
@@ -149,23 +151,21 @@ pub fn first_record(
     timestamp_ms: i64,
     from: Offset,
 ) -> Result<Option<(Offset, i64)>, ReadError> {
-    let damaged =
-        |error: RecordError| ReadError::Damaged(format!("the batch at offset {}: {error}", header.base_offset));
-    let records = match Records::open(batch, DECOMPRESSED_BYTES_MAX) {
-        Ok(records) => records,
-        // The batch may be larger than the limit. Or an older release accepted it without reading its records, and they
-        // cannot be decompressed.
-        Err(_) if header.attributes & 7 != 0 => return Ok(whole_batch(header, timestamp_ms, from)),
-        Err(error) => return Err(damaged(error)),
-    };
-    for record in records.iter() {
-        // The CRC was right when the batch was appended. So the client sent these bytes, and they are no damage.
-        let Ok(record) = record else { return Ok(whole_batch(header, timestamp_ms, from)) };
-        if record.timestamp_ms >= timestamp_ms && record.offset >= from {
-            return Ok(Some((record.offset, record.timestamp_ms)));
+    let mut found = None;
+    let scanned = scan(batch, DECOMPRESSED_BYTES_MAX, |record| {
+        if found.is_none() && record.timestamp_ms >= timestamp_ms && record.offset >= from {
+            found = Some((record.offset, record.timestamp_ms));
         }
+    });
+    match scanned {
+        Ok(()) => Ok(found),
+        Err(error @ RecordError::BadLength { .. }) => {
+            Err(ReadError::Damaged(format!("the batch at offset {}: {error}", header.base_offset)))
+        }
+        // The batch may be larger than the limit, or an older release accepted it without reading its records. Its CRC
+        // was right then, so the client sent these bytes, and they are no damage.
+        Err(_) => Ok(found.or_else(|| whole_batch(header, timestamp_ms, from))),
     }
-    Ok(None)
 }
 
 /// Returns the batch's first record instead of the one looked for, which is at or after it. A consumer that seeks there

@@ -1,19 +1,26 @@
 //! Removing the end of a log, because a follower has diverged, or all of it.
 
 use super::checkpoint::Content;
+use super::discarded::DiscardedFiles;
 use super::log::PartitionLog;
 use super::producer_snapshot::{rebuild_producers, take_in};
 use super::producers::Producers;
+use super::recovery_point::file::RecoveryPoint;
 use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
 use super::tiering::DetachedProducers;
 use super::writer::SegmentWriter;
+use crate::disk::folder::remover;
 use crate::error::{ReadError, TruncateError};
 use crate::segment::Segment;
 use crate::segment::walk::Walk;
 use highwater_ids::*;
 use highwater_platform::{clock, disk, threads};
 use std::io;
+use std::path::Path;
+
+/// The most segments whose files are renamed one by one while the log is locked.
+const RENAMED_SEGMENTS_MAX: usize = 64;
 
 /// A planned cut, with everything that had to be read for it. So damage in those bytes shows before anything is
 /// changed.
@@ -43,6 +50,13 @@ impl PartitionLog {
             return Ok(());
         }
         threads::blocking(|| self.truncate(offset))
+    }
+
+    /// Returns `offset`, or a higher one if a cut there would remove many segments. The caller then cuts in steps, and
+    /// releases the log's lock in between.
+    pub fn next_cut_towards(&self, offset: Offset) -> Offset {
+        let first_removed = self.segments.len().checked_sub(RENAMED_SEGMENTS_MAX);
+        first_removed.map_or(offset, |index| self.segments[index].base.max(offset))
     }
 
     /// Like [`truncate_to`](PartitionLog::truncate_to), for records of a mirror that were never committed. Its gaps come
@@ -130,8 +144,15 @@ impl PartitionLog {
     ) -> Result<TruncationPlan, ReadError> {
         let newest = self.segments[kept - 1].newest_below(position, end)?;
         // Start from the last snapshot at or below the cut, and take in the batches after it.
-        let (from, mut producers) = self.snapshots.load(end, self.compaction().removed_tombstones_end);
-        rebuild_producers(&mut producers, &self.segments[..kept], Some(position), from, end, clock::wall_ms())?;
+        let is_usable = self.recovery_point.survives_cut(self.segments[kept - 1].base, end);
+        let (from, mut producers) = match is_usable.then(|| RecoveryPoint::load(&self.folder).ok()?).flatten() {
+            Some(point) => (point.prefix.end, point.producers),
+            None => self.snapshots.load(end, self.compaction().removed_tombstones_end),
+        };
+        // Neither the snapshot nor the batches may bring back a producer that has expired.
+        let prune = |rebuilt: &mut Producers, id| rebuilt.age_as_in(&self.producers, id);
+        Vec::from_iter(producers.iter().map(|(id, _)| id)).into_iter().for_each(|id| prune(&mut producers, id));
+        rebuild_producers(&mut producers, &self.segments[..kept], Some(position), from, end, clock::wall_ms(), prune)?;
         Ok(TruncationPlan { kept, position, end, newest, producers })
     }
 
@@ -164,10 +185,14 @@ impl PartitionLog {
     /// and disk may differ.
     pub(super) fn apply_truncation(&mut self, cut: TruncationPlan) -> io::Result<()> {
         let TruncationPlan { kept, position, end, newest, producers } = cut;
-        self.active().empty_tail()?;
+        let files = self.context.files.clone();
+        files.outlast(|| self.active().empty_tail())?;
         self.context.journal.release(self.id)?;
         self.context.high_watermarks.lower(self.id, end)?;
         let active = self.segments[kept - 1].clone();
+        if !self.recovery_point.survives_cut(active.base, end) {
+            self.remove_recovery_point()?;
+        }
         // Keep the descriptor that the remaining bytes were written through: it alone is sure to be told of a failed
         // write-back.
         let was_active = kept == self.segments.len();
@@ -187,19 +212,21 @@ impl PartitionLog {
         for segment in removed.iter().rev() {
             segment.remove(&self.folder, &self.context.remover)?;
         }
-        active.truncate(position, end, newest)?;
+        self.context.remover.close_later(Box::new(removed));
+        active.truncate(position, end, newest, &files)?;
         if let Some(file) = written {
             file.sync_data()?;
         }
-        disk::sync_dir(&self.folder)?;
+        files.outlast(|| disk::sync_dir(&self.folder))?;
         self.durability.retain_sealed(|base| base < active.base);
         let age = SegmentAge::of_existing(position, || self.writer.age.first_ms().or(Some(clock::wall_ms())));
         self.writer = SegmentWriter::resume(position, age);
         self.durability.note_folder_synced();
         self.drop_damage_outside();
         self.producers.replace(producers, &self.folder);
+        self.find_producers_start();
         // Last, because the cut may have freed the space that this needs. An opening corrects the file, too.
-        self.compaction.cut(self.generation(), end)
+        files.outlast(|| self.compaction.cut(self.generation(), end))
     }
 
     /// Drops all records and starts the log anew at `offset`. A follower does this when its log ends below the leader's
@@ -215,12 +242,21 @@ impl PartitionLog {
         if self.log_end() > Offset::ZERO {
             self.context.high_watermarks.lower(self.id, Offset::ZERO)?;
         }
-        let fresh = Segment::empty(&self.context.files, &self.folder, offset);
+        self.remove_recovery_point()?;
+        let files = self.context.files.clone();
+        let is_large = self.segments.len() + self.discarded.count() > RENAMED_SEGMENTS_MAX;
+        // A full disk may have no room for another directory.
+        let spare = is_large.then(|| remover::deleted_name(&self.folder)).filter(|path| disk::create_dir(path).is_ok());
+        if spare.is_none() {
+            self.discarded.finish(&self.context.remover)?;
+        }
+        let fresh = Segment::empty(&files, &self.folder, offset);
         let empty = SegmentList::new(vec![fresh.clone()], offset..offset, Offset::ZERO);
         let removed = std::mem::replace(&mut self.segments, empty);
         self.durability.restart(offset);
         self.epochs = Default::default();
         self.producers.replace(Producers::default(), &self.folder);
+        self.find_producers_start();
         self.writer = SegmentWriter::default();
         self.published.publish_end(offset);
         self.begin_generation();
@@ -228,13 +264,16 @@ impl PartitionLog {
         // A crash after this finds whole segments or none, and a recovery point that makes recovery check all of them.
         let nothing = Content { recovery_point: Offset::ZERO, log_start: Offset::ZERO, has_producers: false };
         self.checkpoint.replace(self.generation(), nothing, &self.epochs)?;
-        self.snapshots.remove(.., |_| true);
-        for segment in removed.iter().rev() {
-            segment.remove(&self.folder, &self.context.remover)?;
+        if let Some(spare) = spare {
+            self.replace_directory(&spare)?;
+        } else {
+            self.snapshots.remove(.., |_| true);
+            removed.iter().rev().try_for_each(|segment| segment.remove(&self.folder, &self.context.remover))?;
         }
-        disk::sync_dir(&self.folder)?;
-        self.compaction.reset(self.generation())?;
-        match fresh.log.get_or_create().and_then(|file| file.set_len(0)) {
+        self.context.remover.close_later(Box::new(removed));
+        files.outlast(|| disk::sync_dir(&self.folder))?;
+        files.outlast(|| self.compaction.reset(self.generation()))?;
+        match files.outlast(|| fresh.log.get_or_create()).and_then(|file| file.set_len(0)) {
             // The first append makes the file. A crash before that leaves an empty log, which restarts again.
             Err(error) if disk::is_full(&error) => return Ok(()),
             other => other?,
@@ -243,6 +282,19 @@ impl PartitionLog {
         self.checkpoint.replace(self.generation(), content, &self.epochs)?;
         self.durability.note_folder_synced();
         self.forget_damage();
+        Ok(())
+    }
+
+    /// Removes all files at once, by putting an empty directory in the place of the log's. After a crash in between,
+    /// the log has no directory, and begins empty too.
+    fn replace_directory(&mut self, empty: &Path) -> io::Result<()> {
+        self.discarded = DiscardedFiles::new(self.folder.clone());
+        self.snapshots.take_below(Offset(i64::MAX));
+        let aside = self.context.files.outlast(|| remover::rename_aside(&self.folder))?;
+        disk::rename(empty, &self.folder)?;
+        self.context.new_folders.note_made();
+        self.context.files.outlast(|| self.context.new_folders.sync())?;
+        aside.into_iter().for_each(|aside| self.context.remover.remove(aside));
         Ok(())
     }
 
@@ -259,6 +311,7 @@ impl PartitionLog {
         let written = self.snapshots.write(offset, &producers.0, &self.context.free_space, true);
         written.inspect_err(|error| self.go_offline_unless_transient(error))?;
         self.producers = producers.0;
+        self.find_producers_start();
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 
 use super::segment_age::SegmentAge;
 use crate::config::LogConfig;
-use crate::disk::folder::open_files::OpenFiles;
+use crate::disk::folder::open_files::{HeldFile, OpenFiles};
 use crate::disk::journal::writer::APPEND_BYTES_MAX;
 use crate::segment::tail::UnwrittenAppend;
 use crate::segment::{SEGMENT_BYTES_MAX, Segment};
@@ -28,7 +28,9 @@ const RESERVE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 #[derive(Default)]
 pub(super) struct SegmentWriter {
     pub age: SegmentAge,
-    file: Option<Arc<File>>,
+    file: Option<HeldFile>,
+    /// The segment's indexes can take rows without opening a file.
+    has_indexes: bool,
     /// Position in the file up to which disk blocks are reserved.
     reserved: u64,
     /// Position in the file below which all bytes are durable, in the file itself or in the journal.
@@ -43,13 +45,13 @@ impl SegmentWriter {
         SegmentWriter { age, reserved: length, ..SegmentWriter::default() }
     }
 
-    /// Whether a new segment must begin before `headers`, which take `length` bytes, are written. Each rolled segment
-    /// keeps its file open until it is synced, so segments grow on while many of `files` wait for that.
+    /// Whether a new segment must begin before `headers`, which take `length` bytes, are written. A segment that is due
+    /// grows on unless it `may_roll`.
     pub(crate) fn must_roll(
         &self,
         active: &Segment,
         config: &LogConfig,
-        files: &OpenFiles,
+        may_roll: impl FnOnce() -> bool,
         length: u64,
         headers: &[BatchHeader],
         now_ms: i64,
@@ -64,7 +66,7 @@ impl SegmentWriter {
             || active.index_bytes() >= config.segment_index_bytes
             || self.age.is_old(config, now_ms)
             || self.age.is_old_for(config, headers[0].max_timestamp_ms);
-        !can_wait || (is_due && files.may_hold())
+        !can_wait || (is_due && may_roll())
     }
 
     /// Returns how many of a leader's batches belong into one segment by their records' times: at least one. If the
@@ -78,12 +80,17 @@ impl SegmentWriter {
     }
 
     /// Opens the segment's file unless the writer holds it. Also returns whether the file had to be created.
-    pub(crate) fn open(&mut self, segment: &Segment) -> io::Result<(Arc<File>, bool)> {
+    pub(crate) fn open(&mut self, segment: &Segment, files: &OpenFiles) -> io::Result<(Arc<File>, bool)> {
         if let Some(file) = &self.file {
-            return Ok((file.clone(), false));
+            return Ok((file.get(), false));
+        }
+        if !self.has_indexes {
+            // This comes before the write, because an error after it would take the log offline.
+            segment.load_indexes()?;
+            self.has_indexes = true;
         }
         let is_new = segment.size() == 0 && !disk::exists(&segment.log.path());
-        Ok((self.file.insert(segment.log.get_or_create()?).clone(), is_new))
+        Ok((self.file.insert(files.hold_active(segment.log.get_or_create()?)).get(), is_new))
     }
 
     /// Writes behind the segment's batches, which end at `position`. After an error the caller must cut the file there.
@@ -169,13 +176,13 @@ impl SegmentWriter {
         Ok(file)
     }
 
-    pub(crate) fn file(&self) -> Option<&Arc<File>> {
-        self.file.as_ref()
+    pub(crate) fn file(&self) -> Option<Arc<File>> {
+        self.file.as_ref().map(HeldFile::get)
     }
 
     /// Gives up the file. The caller must keep it until its bytes are durable.
     pub(crate) fn take_file(&mut self) -> Option<Arc<File>> {
-        self.file.take()
+        self.file.take().map(|held| held.get())
     }
 
     /// Notes that the segment's first `bytes` are durable.

@@ -115,6 +115,8 @@ fn ends_before_next(
 pub(crate) struct FileWindow<'a> {
     file: &'a File,
     length: u64,
+    /// From here on the file has only reserved blocks, which are not read ahead.
+    written_end: u64,
     bytes: Vec<u8>,
     position: u64,
     /// Reads leave the page cache as it was.
@@ -124,12 +126,20 @@ pub(crate) struct FileWindow<'a> {
 impl<'a> FileWindow<'a> {
     /// A window over the first `length` bytes.
     pub(crate) fn new(file: &'a File, length: u64) -> FileWindow<'a> {
-        FileWindow { file, length, bytes: Vec::new(), position: 0, without_caching: false }
+        FileWindow { file, length, written_end: length, bytes: Vec::new(), position: 0, without_caching: false }
     }
 
     /// A window over the first `length` bytes, whose reads leave the page cache as it was.
     pub(crate) fn without_caching(file: &'a File, length: u64) -> FileWindow<'a> {
-        FileWindow { file, length, bytes: Vec::new(), position: 0, without_caching: true }
+        FileWindow { file, length, written_end: length, bytes: Vec::new(), position: 0, without_caching: true }
+    }
+
+    /// A window for a scan that begins at `from`, in a synced file that may end with reserved blocks.
+    pub(crate) fn for_scan(file: &'a File, length: u64, from: u64) -> FileWindow<'a> {
+        FileWindow {
+            written_end: file.written_end(from).unwrap_or(length).min(length),
+            ..FileWindow::new(file, length)
+        }
     }
 
     /// Bytes of the file that the window may show.
@@ -143,7 +153,7 @@ impl<'a> FileWindow<'a> {
         let inside = position >= self.position && position + size as u64 <= self.position + self.bytes.len() as u64;
         if !inside {
             // Never read past the given end: bytes behind it may still be on their way.
-            let wanted = usize::try_from(self.length - position).map_or(BLOCK_BYTES, |left| left.min(BLOCK_BYTES));
+            let wanted = self.readahead_at(position).max(size);
             self.bytes = match self.without_caching.then(|| self.file.read_without_caching_at(wanted, position)) {
                 Some(Ok(bytes)) => bytes,
                 Some(Err(error)) if !disk::is_unreadable(&error) => return Err(error),
@@ -154,6 +164,15 @@ impl<'a> FileWindow<'a> {
         }
         let start = (position - self.position) as usize;
         Ok(&self.bytes[start..(start + size).min(self.bytes.len())])
+    }
+
+    fn readahead_at(&self, position: u64) -> usize {
+        self.written_end.saturating_sub(position).min(BLOCK_BYTES as u64) as usize
+    }
+
+    /// Returns the position behind which no batch begins.
+    pub(crate) fn written_end(&self) -> u64 {
+        self.written_end
     }
 
     /// Returns the header at `position`; `None` if it is damaged, or if the disk cannot read it.
@@ -181,8 +200,8 @@ impl<'a> FileWindow<'a> {
 
     /// Whether nothing but zeros follows from `position` on.
     pub(crate) fn only_zeros_from(&mut self, mut position: u64) -> io::Result<bool> {
-        while position < self.length {
-            let block = self.get(position, BLOCK_BYTES)?;
+        while position < self.written_end {
+            let block = self.get(position, self.readahead_at(position))?;
             if block.is_empty() || block.iter().fold(0, |bits, byte| bits | byte) != 0 {
                 return Ok(false);
             }

@@ -26,7 +26,7 @@ pub(crate) struct ScanEnd {
     pub was_whole: bool,
 }
 
-/// Scans a file from its start, where the first batch must lie at `first`, and passes each good batch and its position
+/// Scans a file from `position`, where the first batch must lie at `first`, and passes each good batch and its position
 /// to `good`.
 ///
 /// The leader epoch lies outside the CRC, and only the order of epochs shows that one is wrong. Where the epoch falls
@@ -34,14 +34,15 @@ pub(crate) struct ScanEnd {
 /// file, and `successor` that of the next file's first batch, if there is one.
 pub(crate) fn scan(
     file: &File,
+    mut position: u64,
     first: Place,
     newest_epoch: LeaderEpoch,
     successor: Option<LeaderEpoch>,
     mut good: impl FnMut(&BatchHeader, u64) -> io::Result<()>,
 ) -> io::Result<ScanEnd> {
     let length = file.len()?;
-    let mut window = FileWindow::new(file, length);
-    let (mut position, mut next) = (0, first.next);
+    let mut window = FileWindow::for_scan(file, length, position);
+    let mut next = first.next;
     // The newest batch is `held` until the one after it has shown whether its epoch can be right. `epoch` is that of
     // the batch before it.
     let (mut held, mut epoch, mut follows): (Option<Held>, _, _) = (None, newest_epoch, None);
@@ -104,7 +105,7 @@ fn may_have_wrong_epoch(newest: &BatchHeader, before: LeaderEpoch, follows: Lead
 
 /// Returns where a whole, good batch with offsets above `next` begins behind `position`. The search has a limit.
 pub(crate) fn next_good_batch(window: &mut FileWindow<'_>, position: u64, next: Offset) -> io::Result<Option<u64>> {
-    let length = window.length().min(position + SEARCHED_BYTES_MAX);
+    let length = window.written_end().min(position + SEARCHED_BYTES_MAX);
     let (mut at, mut tried) = (position + 1, 0);
     while at + HEADER_BYTES as u64 <= length && tried < CANDIDATES_MAX {
         let bytes = window.get(at, HEADER_BYTES)?;
@@ -134,7 +135,7 @@ mod tests {
         let file = File::open_or_create(&folder.path().join("f")).unwrap();
         file.write_at(bytes, 0).unwrap();
         let mut seen = Vec::new();
-        let end = scan(&file, Place::at(Offset(10)), LeaderEpoch(1), None, |header, _| {
+        let end = scan(&file, 0, Place::at(Offset(10)), LeaderEpoch(1), None, |header, _| {
             seen.push(header.base_offset.0);
             Ok(())
         });
@@ -189,7 +190,7 @@ mod tests {
             let batches = bases.map(|base| Batch::at(base).epoch(1).records(2).bytes()).concat();
             file.write_at(&batches, 0).unwrap();
             let first = Place { gaps_end: Offset(gaps_end), ..Place::at(Offset(10)) };
-            scan(&file, first, LeaderEpoch(1), None, |_, _| Ok(())).unwrap().next_offset.0
+            scan(&file, 0, first, LeaderEpoch(1), None, |_, _| Ok(())).unwrap().next_offset.0
         };
         assert_eq!(ends([10, 12, 14], 0), 16);
         assert_eq!(ends([10, 20, 30], 30), 32);
@@ -240,7 +241,7 @@ mod tests {
         file.write_at(&[Batch::at(10).epoch(1).bytes(), Batch::at(11).epoch(9).bytes()].concat(), 0).unwrap();
         for (successor, expected) in [(None, 12), (Some(9), 12), (Some(10), 12), (Some(1), 11), (Some(8), 11)] {
             let first = Place::at(Offset(10));
-            let end = scan(&file, first, LeaderEpoch(1), successor.map(LeaderEpoch), |_, _| Ok(())).unwrap();
+            let end = scan(&file, 0, first, LeaderEpoch(1), successor.map(LeaderEpoch), |_, _| Ok(())).unwrap();
             assert_eq!((end.next_offset, end.damage.is_some()), (Offset(expected), expected == 11), "{successor:?}");
         }
         assert_eq!(first_epoch(&file, Place::at(Offset(10))).unwrap(), Some(LeaderEpoch(1)));

@@ -64,6 +64,10 @@ impl<R: Row> Table<R> {
         (rows.written.unwrap_or(0) + rows.unwritten.len() as u64) * R::BYTES as u64
     }
 
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.rows.read().unwritten.capacity() * size_of::<R>()
+    }
+
     /// Keeps the file open, if there is one; see [`LazyFile::keep_open`].
     pub(crate) fn keep_open(&self) -> io::Result<()> {
         self.last()?;

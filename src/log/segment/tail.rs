@@ -8,6 +8,7 @@
 //! Readers find the bytes in the file or here (`content`), so they need not know when the file is written.
 
 use bytes::Bytes;
+use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
 use highwater_platform::disk::direct::BlockWriter;
 use highwater_platform::disk::{self, File};
@@ -27,6 +28,8 @@ const BYTES_MAX: u64 = 24 << 20;
 const OVERHEAD_BYTES: u64 = 128;
 /// Smaller writes go through the page cache, because a direct one waits for the disk.
 const DIRECT_BYTES_MIN: u64 = 64 << 10;
+/// The buffer that a direct write takes while it runs.
+const DIRECT_BUFFER_BYTES: usize = 2 << 20;
 
 /// Counts the memory of the tails of one log directory.
 #[derive(Default)]
@@ -38,12 +41,15 @@ pub(crate) struct TailBudget {
 pub(crate) struct Lease {
     budget: Arc<TailBudget>,
     bytes: u64,
+    _of_node: highwater_budget::Lease,
 }
 
 impl TailBudget {
     /// Returns `None` if the budget has no room for an append of this size.
     pub(crate) fn lease(self: &Arc<Self>, bytes: u64) -> Option<Lease> {
-        let lease = Lease { budget: self.clone(), bytes: bytes + OVERHEAD_BYTES };
+        let bytes = bytes + OVERHEAD_BYTES;
+        let _of_node = pool(Share::LogCache).try_lease(bytes as usize)?;
+        let lease = Lease { budget: self.clone(), bytes, _of_node };
         let used = self.used.fetch_add(lease.bytes, Ordering::Relaxed) + lease.bytes;
         (used <= simulated::limit("tail bytes", BYTES_MAX * u64::from(lanes::count()))).then_some(lease)
     }
@@ -142,8 +148,10 @@ impl Tail {
             (first.position, last.is_direct && is_large, Vec::from_iter(appends.iter().map(|it| it.bytes.clone())))
         };
         let known_block = std::mem::take(&mut *last_block);
-        let direct =
-            path.filter(|_| is_direct).and_then(|path| BlockWriter::beside(file, &path(), position, known_block));
+        let buffer = is_direct.then(|| pool(Share::LogCache).try_lease(DIRECT_BUFFER_BYTES)).flatten();
+        let direct = path
+            .filter(|_| buffer.is_some())
+            .and_then(|path| BlockWriter::beside(file, &path(), position, known_block));
         let written = match direct {
             Some(mut writer) => {
                 simulated::reached("direct write of a segment");
@@ -164,6 +172,10 @@ impl Tail {
     pub(crate) fn beside_writes<T>(&self, work: impl FnOnce() -> T) -> T {
         let _writing = self.writing.lock();
         work()
+    }
+
+    pub(crate) fn last_block_bytes(&self) -> usize {
+        self.writing.try_lock().map_or(0, |block| block.capacity())
     }
 
     /// Must be called before bytes of the file are changed in another way. The tail must be empty.

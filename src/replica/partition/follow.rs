@@ -116,6 +116,9 @@ impl Partition {
                 log.expect_compacted(&batches, &fetched.compaction)?;
                 log.set_write_path(state.flushing.write_path_of_follower());
                 log.append_as_follower(&batches, now_ms)?;
+                if end < fetched.high_watermark {
+                    log.forget_copied_producers(end, fetched.compaction.producers_start);
+                }
                 flush = state.flushing.durability() == Durability::PageCache && log.has_rolled_at(end);
                 if log.log_start() < before && is_empty {
                     log.advance_log_start(before)?;
@@ -170,6 +173,8 @@ impl Partition {
                     return Err(FollowError::BelowHighWatermark { to, high_watermark });
                 }
             };
+            // After a part of a long cut, the next fetch finds the same divergence.
+            let to = if to < log.log_start() { to } else { log.next_cut_towards(to) };
             let lost = log.log_end() - to;
             let cut = match to < log.log_start() {
                 true => log.restart_at(to).map_err(TruncateError::Disk),

@@ -2,7 +2,9 @@
 
 use crate::config::log_config;
 use crate::context::ReplicaContext;
+use crate::idle_producers;
 use crate::partition::{Partition, TaskQueues};
+use highwater_budget::{Share, pool};
 use highwater_config::topic::TopicConfig;
 use highwater_ids::*;
 use highwater_log::disk::folder_set::FolderSet;
@@ -17,6 +19,8 @@ use tokio::task::JoinSet;
 
 /// Logs opened (and recovered) at the same time.
 const OPENING_MAX: usize = 8;
+/// The buffers of one recovery. A node with little memory runs fewer at once.
+const OPENING_BYTES: usize = 3 << 20;
 /// While logs wait to be opened, the opened ones are handed over at this interval, many at a time.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -65,7 +69,7 @@ impl Opener {
     pub(crate) fn open(&mut self, job: Job) {
         let mut queue = self.queue.lock();
         queue.jobs.push_back(job);
-        if queue.workers == OPENING_MAX {
+        if queue.workers >= (pool(Share::LogCache).capacity() / OPENING_BYTES).clamp(2, OPENING_MAX) {
             return;
         }
         queue.workers += 1;
@@ -130,7 +134,11 @@ fn open_one(
     folder: &FolderSet,
     job: &Job,
 ) -> Result<Arc<Partition>, FolderError> {
-    let log = folder.log(job.id, &job.topic, log_config(&job.config))?;
+    let mut log = folder.log(job.id, &job.topic, log_config(&job.config))?;
+    // The log's files may hold producers that an earlier run has forgotten.
+    let mut expire = |silence_ms| log.expire_producers(clock::wall_ms(), silence_ms);
+    expire(i64::MAX);
+    idle_producers::make_room(pool(Share::Producers), expire);
     let image = node.image.load_full();
     let high_watermark = job.known.max(job.recovered_end.min(log.log_end()));
     // Decided here, because a new leader may cut its log.

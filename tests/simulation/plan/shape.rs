@@ -81,6 +81,7 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("snapshot entries", &[30, 10, 10_000]),
     ("swept runs", &[1, 3, 256]),
     ("tail bytes", &[24 << 20, 2_000, 20_000]),
+    ("unchecked bytes", &[1, 2_000, 16 << 20]),
     ("whole runs", &[0, 4, 128]),
 ];
 

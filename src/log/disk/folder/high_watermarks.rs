@@ -4,6 +4,7 @@
 //! take the records that were appended in place of the former ones for committed. So a log lowers its mark before it
 //! gives up records, as it does after an unclean election.
 
+use crate::disk::shortage;
 use highwater_ids::*;
 use highwater_platform::{disk, threads};
 use parking_lot::Mutex;
@@ -84,14 +85,14 @@ impl HighWatermarkFile {
         let go_on = |error| logging::warn!(path = %self.path.display(), %error, "cannot lower a stored high watermark");
         threads::blocking(|| {
             let state = &mut *self.state.lock();
-            let marks = match state.stored.take().map_or_else(|| self.load(), Ok) {
+            let marks = match state.stored.take().map_or_else(|| shortage::outlast(|| self.load()), Ok) {
                 Ok(marks) if is_needed(&marks) => marks,
                 unchanged => {
                     state.stored = unchanged.map_err(go_on).ok();
                     return Ok(());
                 }
             };
-            let written = match self.write(state, marks) {
+            let written = match shortage::outlast(|| self.write(state, marks.clone())) {
                 Err(error) if is_refusal(&error) => self.zero_in_place(&state.cuts),
                 written => written,
             };

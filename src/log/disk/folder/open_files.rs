@@ -7,7 +7,9 @@
 //! rolled segments like this while their bytes are not durable. A failed write-back is reported only to files that were
 //! open when it failed.
 
+use crate::disk::shortage;
 use arc_swap::ArcSwapOption;
+use highwater_budget::descriptors::DescriptorShares;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{File, Reach};
 use highwater_platform::threads;
@@ -22,25 +24,57 @@ pub(crate) struct OpenFiles {
     /// The files that may be open. Invariant: a file is in here at most once.
     open: Mutex<VecDeque<Weak<LazyFile>>>,
     open_max: usize,
-    /// Number of [`HeldFile`]s, which stay open beyond the bound.
-    held: AtomicUsize,
+    /// Number of sealed segments, and of active ones, whose files stay open beyond the bound until they are synced.
+    held: Arc<AtomicUsize>,
+    written: Arc<AtomicUsize>,
+    written_max: usize,
     free_space: Arc<FreeSpace>,
 }
 
 impl OpenFiles {
     pub(crate) fn new(open_max: usize, free_space: Arc<FreeSpace>) -> Arc<OpenFiles> {
+        // A process with a very high limit has descriptors to spare for all its active segments.
+        let DescriptorShares { logs, clients, .. } = DescriptorShares::of_node();
         Arc::new(OpenFiles {
             open: Mutex::new(VecDeque::new()),
             open_max: open_max.max(1),
-            held: AtomicUsize::new(0),
+            held: Arc::default(),
+            written: Arc::default(),
+            written_max: (open_max / 4).max(HELD_MIN) + clients.saturating_sub(2 * logs) / 8,
             free_space,
         })
     }
 
     /// Keeps `file` open until the returned value is dropped.
-    pub(crate) fn hold(self: &Arc<Self>, file: Arc<File>) -> HeldFile {
-        self.held.fetch_add(1, Ordering::Relaxed);
-        HeldFile { file, files: self.clone() }
+    pub(crate) fn hold(&self, file: Arc<File>) -> HeldFile {
+        HeldFile::new(file, &self.held)
+    }
+
+    /// As [`OpenFiles::hold`], for an active segment.
+    pub(crate) fn hold_active(&self, file: Arc<File>) -> HeldFile {
+        HeldFile::new(file, &self.written)
+    }
+
+    /// Whether so many active segments are held that even page-cache topics must sync theirs.
+    pub(crate) fn holds_too_many_active(&self) -> bool {
+        self.written.load(Ordering::Relaxed) > self.written_max
+    }
+
+    /// As [`shortage::outlast`], but idle files make room.
+    pub(crate) fn outlast<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        shortage::outlast(|| step().inspect_err(|error| self.make_room_after(error)))
+    }
+
+    /// Closes the older half of the files after a shortage, so that the next try succeeds.
+    fn make_room_after(&self, error: &io::Error) {
+        if shortage::is_shortage(error) {
+            let mut open = self.open.lock();
+            let count = open.len().div_ceil(2);
+            for idle in open.drain(..count).filter_map(|file| file.upgrade()) {
+                idle.listed.store(false, Ordering::Relaxed);
+                idle.file.store(None);
+            }
+        }
     }
 
     /// Whether one more file may be held. The limit is a quarter of the bound, but no fewer than 64.
@@ -79,10 +113,15 @@ const HELD_MIN: usize = 64;
 /// A file that stays open even beyond the bound, because it must be synced through this very descriptor.
 pub(crate) struct HeldFile {
     file: Arc<File>,
-    files: Arc<OpenFiles>,
+    count: Arc<AtomicUsize>,
 }
 
 impl HeldFile {
+    fn new(file: Arc<File>, count: &Arc<AtomicUsize>) -> HeldFile {
+        count.fetch_add(1, Ordering::Relaxed);
+        HeldFile { file, count: count.clone() }
+    }
+
     pub(crate) fn get(&self) -> Arc<File> {
         self.file.clone()
     }
@@ -90,7 +129,7 @@ impl HeldFile {
 
 impl Drop for HeldFile {
     fn drop(&mut self) {
-        self.files.held.fetch_sub(1, Ordering::Relaxed);
+        self.count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -186,7 +225,7 @@ impl LazyFile {
         if let Some(file) = self.kept.get() {
             return Ok(file.clone());
         }
-        let file = Arc::new(opened?);
+        let file = Arc::new(opened.inspect_err(|error| self.files.make_room_after(error))?);
         self.used.store(true, Ordering::Relaxed);
         self.file.store(Some(file.clone()));
         self.files.admit(self);

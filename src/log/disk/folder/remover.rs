@@ -16,8 +16,7 @@ use std::sync::Arc;
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 
 enum Order {
-    Remove(PathBuf),
-    Close(Box<dyn Send>),
+    Run(Box<dyn FnOnce() + Send>),
     /// Sets the flag, and tells the waiter.
     Tell(Arc<(Mutex<bool>, Condition)>),
 }
@@ -45,13 +44,17 @@ impl Remover {
 
     /// Closes removed files, by dropping the last handles to them on the remover's thread.
     pub(crate) fn close_later(&self, files: Box<dyn Send>) {
-        self.orders.send(Order::Close(files));
+        self.run(move || drop(files));
+    }
+
+    pub(crate) fn run(&self, job: impl FnOnce() + Send + 'static) {
+        self.orders.send(Order::Run(Box::new(job)));
     }
 
     /// Removes a path that was renamed to `….deleted`, in this run or an earlier one.
     pub(crate) fn remove(&self, path: PathBuf) {
         // The worker lives as long as the sender. A path that is not removed now is found at the next start.
-        self.orders.send(Order::Remove(path));
+        self.run(move || remove(&path));
     }
 
     /// Waits until all earlier orders are carried out.
@@ -65,8 +68,7 @@ impl Remover {
 
 fn carry_out_next(orders: &Inbox<Order>) -> Next {
     match orders.take() {
-        Taken::Item(Order::Remove(path)) => remove(&path),
-        Taken::Item(Order::Close(files)) => drop(files),
+        Taken::Item(Order::Run(job)) => job(),
         Taken::Item(Order::Tell(told)) => {
             *told.0.lock() = true;
             told.1.notify_all();
@@ -79,10 +81,7 @@ fn carry_out_next(orders: &Inbox<Order>) -> Next {
 
 /// Renames `path` to `….deleted`, and returns that path. Returns `None` if nothing is left to remove.
 pub(crate) fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
-    let mut name = path.as_os_str().to_os_string();
-    // The random part is needed because a path of the same name can be removed again before this one is gone.
-    name.push(format!(".{:08x}{DELETED_SUFFIX}", random::between(0..1 << 32)));
-    let aside = PathBuf::from(name);
+    let aside = deleted_name(path);
     match disk::rename(path, &aside) {
         Ok(()) => Ok(Some(aside)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -90,6 +89,14 @@ pub(crate) fn rename_aside(path: &Path) -> io::Result<Option<PathBuf>> {
         Err(e) if e.kind() == io::ErrorKind::CrossesDevices => remove_in_place(path).map(|()| None),
         Err(e) => Err(e),
     }
+}
+
+/// Returns a name beside `path` that the next start removes.
+pub(crate) fn deleted_name(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_os_string();
+    // The random part is needed because a path of the same name can be removed again before this one is gone.
+    name.push(format!(".{:08x}{DELETED_SUFFIX}", random::between(0..1 << 32)));
+    PathBuf::from(name)
 }
 
 /// Removes a log's directory under its own name. The checkpoint goes first and the oldest segment last, so that a crash
@@ -101,7 +108,7 @@ fn remove_in_place(directory: &Path) -> io::Result<()> {
     disk::remove_dir_all(directory)
 }
 
-fn remove(path: &Path) {
+pub(crate) fn remove(path: &Path) {
     let removed = match disk::path_kind(path) {
         Ok(disk::PathKind::Folder) => disk::remove_dir_all(path),
         _ => disk::remove_file(path),

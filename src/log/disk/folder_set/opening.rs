@@ -16,6 +16,7 @@ use crate::disk::folder::context::note_loss;
 use crate::disk::folder::{self, LOSS_MARKER, LogFolder, PARTITIONS, PartitionFolder};
 use crate::error::FolderError;
 use crate::segment::parse_file_name;
+use highwater_budget::descriptors::DescriptorShares;
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::{clock, disk, random};
@@ -213,7 +214,8 @@ fn open_folder(
     if disk::exists(&path.join(PARTITIONS)) {
         disk::sync_dir(&path.join(PARTITIONS)).map_err(failed)?;
     }
-    let folder = LogFolder::open_with(path, config.clean, folder::open_files_max() / config.folders.len(), free_space)?;
+    let files_max = DescriptorShares::of_node().logs / config.folders.len();
+    let folder = LogFolder::open_with(path, config.clean, files_max, free_space)?;
     if folder.is_offline() {
         return Err(FolderError::Offline { path: path.to_path_buf() });
     }

@@ -59,7 +59,7 @@ impl<'a> Restoration<'a> {
         // One wrong byte may be damage in a leader epoch, which no CRC covers.
         let Some(conflict) = difference.conflicts.get(1) else { return Ok(false) };
         let first = Place { gaps_end: CompactionState::load(self.directory)?.gaps_end, ..Place::at(self.wanted.base) };
-        Ok(scan(&self.file, first, LeaderEpoch::NONE, None, |_, _| Ok(()))?.position > *conflict)
+        Ok(scan(&self.file, 0, first, LeaderEpoch::NONE, None, |_, _| Ok(()))?.position > *conflict)
     }
 
     /// Writes the runs, durably if it `syncs`. Returns how many of their bytes the segment lacked.

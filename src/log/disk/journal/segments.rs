@@ -6,6 +6,7 @@
 use super::entry::SegmentName;
 use crate::segment::{Segment, tail};
 use bytes::Bytes;
+use highwater_budget::Lease;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_platform::disk::{self, File};
 use parking_lot::Mutex;
@@ -42,7 +43,7 @@ pub(crate) struct JournaledSegment {
     /// The bytes of the entry that begins the log, until they and the file's name are durable. They are written again
     /// before their sync, so no descriptor need stay open for them. The lock is held until then: the log may change its
     /// first bytes only after a release, which waits for it.
-    first: Arc<Mutex<Option<Bytes>>>,
+    first: Arc<Mutex<Option<(Lease, Bytes)>>>,
 }
 
 impl JournaledSegments {
@@ -52,7 +53,13 @@ impl JournaledSegments {
 
     /// Notes a segment's newest entry, with its bytes if it begins the log. Returns false, and notes nothing, if the
     /// segment cannot be kept open.
-    pub(crate) fn note(&mut self, name: SegmentName, segment: &Arc<Segment>, entry: u64, first: Option<Bytes>) -> bool {
+    pub(crate) fn note(
+        &mut self,
+        name: SegmentName,
+        segment: &Arc<Segment>,
+        entry: u64,
+        first: Option<(Lease, Bytes)>,
+    ) -> bool {
         let known = self.segments.get(&name);
         if known.map_or(self.segments.len() >= SEGMENTS_MAX, |_| first.is_some()) {
             return false;
@@ -160,8 +167,8 @@ impl JournaledSegment {
         *self.first.lock() = None;
     }
 
-    fn write_again(&self, first: &Option<Bytes>) -> io::Result<Option<File>> {
-        let Some(bytes) = first else { return Ok(None) };
+    fn write_again(&self, first: &Option<(Lease, Bytes)>) -> io::Result<Option<File>> {
+        let Some((_, bytes)) = first else { return Ok(None) };
         let Some(file) = self.open()? else { return Ok(None) };
         self.segment.tail.beside_writes(|| file.write_at(bytes, 0)).map_err(tail::postpone_if_transient)?;
         Ok(Some(file))

@@ -11,6 +11,7 @@ use super::spare::Spare;
 use crate::disk::parallel;
 use crate::segment::{Segment, tail};
 use bytes::Bytes;
+use highwater_budget::{Share, pool};
 use highwater_ids::TopicPartition;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{self, File};
@@ -122,7 +123,11 @@ impl Journal {
         let (name, number) = (SegmentName { log, base: segment.base }, staging.newest + 1);
         let had_tails = staging.segments.has_tails();
         // The copy keeps no larger buffer alive.
-        if !staging.segments.note(name, segment, number, begins_log.then(|| Bytes::copy_from_slice(bytes))) {
+        let first = match begins_log {
+            true => Some((pool(Share::LogCache).try_lease(bytes.len())?, Bytes::copy_from_slice(bytes))),
+            false => None,
+        };
+        if !staging.segments.note(name, segment, number, first) {
             return None;
         }
         staging.push(Entry::Append { segment: name, position, bytes });
@@ -143,7 +148,7 @@ impl Journal {
         if is_committed { Ok(()) } else { self.remove_files() }
     }
 
-    /// Returns false, and leaves the entries staged, if the file has no room for them.
+    /// Returns false, and leaves the entries staged, if the file has no room for them, or the write no buffer.
     fn commit_staged(&self, active: &mut Active) -> io::Result<bool> {
         let Some(file) = &mut active.file else { return Ok(false) };
         let (mut entries, newest) = {
@@ -152,8 +157,9 @@ impl Journal {
             staging.fit_into(file.free_bytes().saturating_sub(entries.len() as u64));
             (entries, staging.newest)
         };
+        let _memory = (entries.len() > BUFFER_BYTES_MAX).then(|| pool(Share::LogCache).charge(entries.capacity()));
         match timings::JOURNAL_SYNC.time(|| file.commit(&entries)) {
-            Err(error) if disk::is_full(&error) => {
+            Err(error) if disk::is_transient(&error) => {
                 self.staging.lock().entries.splice(..0, entries);
                 return Ok(false);
             }
@@ -261,6 +267,7 @@ impl Staging {
 
     fn fit_into(&mut self, free_bytes: u64) {
         self.free_bytes = free_bytes;
-        self.bytes_max = free_bytes.saturating_sub(MARGIN_BYTES).min(STAGED_BYTES_MAX);
+        let memory_max = (pool(Share::LogCache).limit() as u64 / 8).clamp(2 * APPEND_BYTES_MAX, STAGED_BYTES_MAX);
+        self.bytes_max = free_bytes.saturating_sub(MARGIN_BYTES).min(memory_max);
     }
 }

@@ -41,7 +41,7 @@ impl PartitionLog {
             published: self.published.clone(),
             version: self.version(),
             last_of_producers: self.producers.last_offsets().collect(),
-            epoch_markers: self.producer_states().iter().map(|one| ((one.id, one.epoch), OnceLock::new())).collect(),
+            epoch_markers: self.producers.iter().map(|(id, one)| ((id, one.epoch), OnceLock::new())).collect(),
             aborted: self.aborted(),
         })
     }
@@ -102,7 +102,9 @@ impl PartitionLog {
             return Ok(false);
         }
         // Retention may have removed a segment with entries in the journal, whose name a new one gets now.
-        if let Err(error) = self.context.journal.release(self.id) {
+        let freed = self.context.journal.release(self.id).and_then(|()| self.discarded.finish(&self.context.remover));
+        // The recovery point lacks the older epochs.
+        if let Err(error) = freed.and_then(|()| self.remove_recovery_point()) {
             swap.abandon(&self.folder);
             return Err(self.offline_after(error));
         }
@@ -129,7 +131,8 @@ impl PartitionLog {
         indexes: Range<usize>,
         gaps_end: Offset,
     ) -> io::Result<Vec<Arc<Segment>>> {
-        swap.commit(&self.folder).inspect_err(|error| self.go_offline_unless_transient(error))?;
+        let committed = self.remove_sealed_recovery_point().and_then(|()| swap.commit(&self.folder));
+        committed.inspect_err(|error| self.go_offline_unless_transient(error))?;
         // From here on the new files belong to the log, whatever happens.
         let new: Vec<(Offset, u64)> = new.into_iter().map(NewSegment::keep).collect();
         swap.carry_out(&self.folder, &self.context.remover).map_err(|error| self.offline_after(error))?;

@@ -25,6 +25,7 @@ use crate::segment::{SEGMENT_BYTES_MAX, Segment};
 use highwater_ids::{Offset, ProducerEpoch, ProducerId};
 use highwater_platform::disk;
 use highwater_records::batch::BatchHeader;
+use highwater_records::leased;
 use highwater_records::scan::scan;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -260,6 +261,7 @@ pub(super) fn note_keys(newest: &mut KeyMap, header: &BatchHeader, batch: &[u8],
     if header.end_offset() <= from {
         return None;
     }
+    let _memory = leased::for_scan(batch);
     // A batch that cannot be read whole stays as it is, and replaces nothing.
     scan(batch, ANY_SIZE, |_| {}).ok()?;
     let mut full_at = None;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use highwater_ids::{Offset, ProducerId};
 use highwater_records::batch::BatchHeader;
 use highwater_records::error::RecordError;
+use highwater_records::leased;
 use highwater_records::retain::{Retained, retain, without_records};
 use highwater_records::scan::RecordHead;
 use std::collections::HashSet;
@@ -149,6 +150,7 @@ impl Survivors {
         let removes_tombstones = is_over && !is_needed;
         let (mut has_removed_tombstone, mut has_tombstone) = (false, false);
         let bytes_max = if header.base_offset < self.rules.unverified_end { SKIPPED_ABOVE_BYTES } else { ANY_SIZE };
+        let _memory = leased::for_scan(batch);
         let retained = retain(batch, bytes_max, horizon_ms, |record| {
             let survives = self.survives(record, removes_tombstones);
             has_removed_tombstone |= removes_tombstones && !survives && record.is_tombstone;

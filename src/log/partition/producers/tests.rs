@@ -1,5 +1,6 @@
 use super::*;
 use crate::testing::Batch;
+use highwater_budget::{Pool, Share};
 
 /// A leader's log reduced to its producers.
 #[derive(Default)]
@@ -119,4 +120,40 @@ fn the_bound_forgets_the_producers_idle_for_longest() {
     (200..202).for_each(|id| producers.remember(&opening(id), None, 0));
     let admitted = [201, 202].map(|id| producers.admit_transaction(&opening(id), 4, Path::new("log")).is_ok());
     assert_eq!(admitted, [true, false], "only an open transaction goes on at the bound");
+}
+
+fn header_of(batch: Batch) -> BatchHeader {
+    BatchHeader::parse(&batch.bytes()).unwrap()
+}
+
+#[test]
+fn a_full_share_refuses_only_new_producers_until_others_expire() {
+    let pool = Pool::new(Share::Producers, ENTRY_BYTES);
+    let mut story = Story::default();
+    story.producers.producers = ProducerTable::new(&pool);
+    for (epoch, sequence) in (0..7).map(|sequence| (0, sequence)).chain([(1, 0)]) {
+        story.send(epoch, sequence, 1).unwrap();
+        assert_eq!(pool.used(), 128, "an entry does not grow");
+    }
+    let stage = |story: &Story, batch| story.producers.stage(&mut Staged::default(), &header_of(batch), None, 0);
+    assert!(matches!(stage(&story, Batch::at(8).producer(1, 0, 0)), Err(AppendError::TooManyProducers(_))));
+    assert!(stage(&story, Batch::at(8).producer(1, 0, -1).transactional().control()).is_ok());
+    story.producers.expire(2, 1);
+    assert_eq!(pool.used(), 0);
+    assert!(stage(&story, Batch::at(8).producer(1, 0, 0)).is_ok());
+}
+
+#[test]
+fn a_long_history_keeps_its_newest_producers_and_its_open_transactions() {
+    let pool = Pool::new(Share::Producers, 2_000 * ENTRY_BYTES);
+    let mut producers = Producers { producers: ProducerTable::new(&pool), ..Producers::default() };
+    producers.remember(&header_of(Batch::at(0).producer(0, 0, 0).transactional()), None, 0);
+    for offset in 1..10_000 {
+        producers.remember(&header_of(Batch::at(offset).producer(10_000 - offset, 0, 0)), None, 0);
+        producers.bound_history();
+        assert!(producers.len() <= 3_000);
+    }
+    assert!((0..1_000).all(|id| producers.knows(ProducerId(id))));
+    producers.forget_below(Offset(9_998));
+    assert_eq!(Vec::from_iter(producers.iter().map(|(id, _)| id.0)), [0, 1, 2]);
 }

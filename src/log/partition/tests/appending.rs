@@ -180,7 +180,7 @@ fn a_rolled_segment_is_synced_through_the_file_it_was_written_to() {
     let mut log = open(&folder, LogConfig { segment_bytes: 1, ..config() });
     let batch = valid(Batch::at(0).bytes());
     log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
-    let written = log.writer.file().cloned().unwrap();
+    let written = log.writer.file().unwrap();
     for _ in 0..3 {
         log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
     }

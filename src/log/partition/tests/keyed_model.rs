@@ -4,7 +4,7 @@ use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::partition::log::PartitionLog;
 use crate::partition::scrub::ScrubCursor;
-use crate::testing::{KeyedRecord, compact, config, flush, keyed, open, records_of};
+use crate::testing::{KeyedRecord, compact, config, flush, keyed, open, records_of, store_recovery_point};
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_records::builder::BatchBuilder;
@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
 enum Event {
+    RecoveryPoint,
     /// One batch. Each record is a key, and whether it is a tombstone.
     Append {
         records: Vec<(u8, bool)>,
@@ -35,6 +36,7 @@ enum Event {
 fn event() -> impl Strategy<Value = Event> {
     let records = proptest::collection::vec((0u8..8, prop::bool::weighted(0.3)), 1..4);
     prop_oneof![
+        3 => Just(Event::RecoveryPoint),
         14 => (records, 0u8..5, -1i64..2)
             .prop_map(|(records, codec, producer)| Event::Append { records, codec, producer }),
         2 => Just(Event::NewEpoch),
@@ -114,6 +116,7 @@ fn live(events: Vec<Event>) {
     let (mut epoch, mut now_ms, mut first_producer) = (0, 1_000, 0);
     for (step, event) in events.into_iter().enumerate() {
         match event {
+            Event::RecoveryPoint => store_recovery_point(&mut log),
             Event::Append { records, codec, producer } => {
                 let mut builder = BatchBuilder::new().compression(Compression::from_bits(codec).unwrap());
                 if producer >= 0 {

@@ -4,7 +4,7 @@ use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::partition::log::PartitionLog;
 use crate::partition::producers::Producers;
-use crate::testing::{Batch, batches_in, config, open, valid};
+use crate::testing::{Batch, batches_in, config, open, store_recovery_point, valid};
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_records::batch::BatchHeader;
@@ -12,6 +12,7 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 enum Event {
+    RecoveryPoint,
     Append { records: i32, producer: i64, bytes: usize },
     NewEpoch,
     Flush,
@@ -24,6 +25,7 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
+        4 => Just(Event::RecoveryPoint),
         12 => (1i32..4, -1i64..3, 0usize..200)
             .prop_map(|(records, producer, bytes)| Event::Append { records, producer, bytes }),
         2 => Just(Event::NewEpoch),
@@ -96,6 +98,7 @@ fn live(events: Vec<Event>) {
     let mut epoch = 0;
     for event in events {
         match event {
+            Event::RecoveryPoint => store_recovery_point(&mut log),
             Event::Append { records, producer, bytes } => {
                 let sequence =
                     model.producers().get(producer).map_or(0, |p| p.batches().last().unwrap().last_sequence + 1);

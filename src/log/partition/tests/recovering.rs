@@ -258,7 +258,7 @@ fn a_clean_close_is_trusted_and_a_false_one_is_not() {
     let path = log.folder().to_path_buf();
     let (end, epochs) = (log.log_end(), log.epochs.clone());
     let active = log.active().log.path();
-    let producers: Vec<_> = log.producers.iter().map(|(id, p)| (id, *p)).collect();
+    let producers: Vec<_> = log.producers.iter().collect();
     drop(log);
 
     let before = Image::take(&path);
@@ -266,7 +266,7 @@ fn a_clean_close_is_trusted_and_a_false_one_is_not() {
     assert_eq!((log.log_start(), log.log_end(), log.durable_end()), (Offset(1), end, end));
     assert_eq!(log.epochs, epochs);
     for (id, producer) in &producers {
-        assert_eq!(log.producers.get(id.0), Some(producer), "from the snapshot, its time included");
+        assert_eq!(log.producers.get(id.0), Some(*producer), "from the snapshot, its time included");
     }
     assert_eq!(Image::take(&path).0, before.0, "nothing was written to open it");
     log.append_as_leader(&valid(Batch::at(0).bytes()), LeaderEpoch(7), 0).unwrap();

@@ -8,7 +8,7 @@ use crate::inspect::file_kind::FileName;
 use crate::partition::log::PartitionLog;
 use crate::partition::producer_snapshot::{decode, encode};
 use crate::partition::reader::Remaining;
-use crate::testing::{Batch, batches_in, config, flush, open, valid};
+use crate::testing::{Batch, batches_in, config, flush, open, store_recovery_point, valid};
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::disk::{self, Reach};
@@ -27,6 +27,7 @@ enum Entry {
 
 #[derive(Clone, Debug)]
 enum Event {
+    RecoveryPoint,
     Append(Entry),
     Flush,
     Truncate(usize),
@@ -38,6 +39,7 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
+        4 => Just(Event::RecoveryPoint),
         2 => Just(Event::Append(Entry::Plain)),
         20 => (0..3i64).prop_map(|id| Event::Append(Entry::Data(id))),
         12 => (0..3i64).prop_map(|id| Event::Append(Entry::End(id, Outcome::Abort))),
@@ -119,6 +121,7 @@ fn check(model: &[Entry], log: &PartitionLog) {
 }
 
 fn index_files(log: &PartitionLog) -> Vec<PathBuf> {
+    log.context.remover.wait();
     let names = disk::list(log.folder()).unwrap().into_iter().map(|entry| entry.name);
     names.filter(|name| name.ends_with(".aborted")).map(|name| log.folder().join(name)).collect()
 }
@@ -129,6 +132,7 @@ fn live(events: Vec<Event>) {
     let mut model = Vec::new();
     for event in events {
         match event {
+            Event::RecoveryPoint => store_recovery_point(&mut log),
             Event::Append(entry) => {
                 append(&mut log, entry);
                 model.push(entry);

@@ -42,6 +42,12 @@ impl AbortedIndex {
     pub(crate) fn forget_below(&mut self, offset: Offset) {
         self.blocks.retain(|block| block.last_marker >= offset);
         self.recent.retain(|row| row.marker_offset >= offset);
+        self.blocks.shrink_to_fit();
+        self.recent.shrink_to_fit();
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.blocks.capacity() * size_of::<Block>() + self.recent.capacity() * size_of::<AbortedTransaction>()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

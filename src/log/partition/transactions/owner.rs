@@ -3,6 +3,7 @@
 use super::aborted_file;
 use super::reader::AbortedReader;
 use super::types::TransactionMarker;
+use crate::disk::folder::remover::Remover;
 use crate::partition::producers::Producers;
 use crate::partition::view::Published;
 use crate::segment::parse_file_name;
@@ -27,19 +28,26 @@ impl Producers {
         if is_known { Some(producer.decided_end) } else { producer.open_transaction.filter(|_| marker.has_new_epoch) }
     }
 
-    pub(crate) fn forget_aborted_below(&mut self, offset: Offset, folder: &Path) {
+    pub(crate) fn forget_aborted_below(&mut self, offset: Offset, folder: &Arc<Path>, remover: &Remover) {
         let before = self.aborted_blocks();
         if let Some(index) = &mut self.aborted {
             Arc::make_mut(index).forget_below(offset);
         }
         self.aborted.take_if(|index| index.is_empty());
-        self.remove_aborted_files(before, folder);
+        if self.aborted_blocks() < before {
+            // If a new file has taken one of these names by then, a reader makes it again.
+            let folder = folder.clone();
+            remover.run(move || remove_aborted_files(&folder, |last_marker| last_marker < offset));
+        }
     }
 
     /// Takes the state of a log that was cut or emptied.
     pub(crate) fn replace(&mut self, after_cut: Producers, folder: &Path) {
         let before = std::mem::replace(self, after_cut).aborted_blocks();
-        self.remove_aborted_files(before, folder);
+        if self.aborted_blocks() != before {
+            let blocks = self.aborted.as_ref().map_or(&[][..], |index| &index.blocks);
+            remove_aborted_files(folder, |offset| blocks.binary_search_by_key(&offset, |it| it.last_marker).is_err());
+        }
     }
 
     /// Moves old rows of the index from memory to files. After an error they stay, and a later call tries again.
@@ -58,25 +66,18 @@ impl Producers {
     fn aborted_blocks(&self) -> usize {
         self.aborted.as_ref().map_or(0, |index| index.blocks.len())
     }
+}
 
-    /// Removes all files that the index does not list, if the number of its blocks is no longer `before`.
-    fn remove_aborted_files(&self, before: usize, folder: &Path) {
-        if self.aborted_blocks() == before {
-            return;
-        }
-        let blocks = self.aborted.as_ref().map_or(&[][..], |index| &index.blocks);
-        let is_unlisted = |entry: &disk::Entry| {
-            matches!(parse_file_name(&entry.name), Some((offset, aborted_file::EXTENSION))
-                if blocks.binary_search_by_key(&offset, |block| block.last_marker).is_err())
-        };
-        let removed = disk::list(folder).and_then(|entries| {
-            entries.into_iter().filter(is_unlisted).try_for_each(|entry| disk::remove_file(&folder.join(entry.name)))
-        });
-        if let Err(error) = removed {
-            logging::warn!(
-                folder = %folder.display(), %error,
-                "cannot remove an old file of aborted transactions; it only wastes space"
-            );
-        }
+/// Removes the files of aborted transactions for whose last marker `is_stale` holds.
+fn remove_aborted_files(folder: &Path, is_stale: impl Fn(Offset) -> bool) {
+    let goes = |entry: &disk::Entry| matches!(parse_file_name(&entry.name), Some((offset, aborted_file::EXTENSION)) if is_stale(offset));
+    let removed = disk::list(folder).and_then(|entries| {
+        entries.into_iter().filter(goes).try_for_each(|entry| disk::remove_file(&folder.join(entry.name)))
+    });
+    if let Some(error) = removed.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
+        logging::warn!(
+            folder = %folder.display(), %error,
+            "cannot remove an old file of aborted transactions; it only wastes space"
+        );
     }
 }

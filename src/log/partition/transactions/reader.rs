@@ -110,8 +110,9 @@ impl AbortedReader {
     /// Reads the rows of a block from the log's batches, and writes its file again.
     fn rebuild(&self, block: &Block) -> Result<Vec<AbortedTransaction>, ReadError> {
         let mut rows = self.published.read_consistently(|view, _| {
-            let mut producers = Producers::default();
-            rebuild_producers(&mut producers, &view.segments, None, block.first_offset, block.last_marker + 1, 0)?;
+            let (mut producers, none) = (Producers::default(), Producers::default());
+            let (from, to) = (block.first_offset, block.last_marker + 1);
+            rebuild_producers(&mut producers, &view.segments, None, from, to, 0, |it, id| it.age_as_in(&none, id))?;
             Ok(producers.aborted.map(|index| index.recent.clone()).unwrap_or_default())
         })?;
         rows.retain(|row| row.marker_offset >= block.first_marker);

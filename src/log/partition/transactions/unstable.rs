@@ -45,6 +45,7 @@ impl Unstable {
 
     pub(crate) fn forget_replicated(&mut self, high_watermark: Offset) {
         self.ended.drain(..self.count_replicated(high_watermark));
+        self.ended.shrink_to(4 * self.ended.len() + 16);
     }
 
     pub(crate) fn ended(&self) -> impl ExactSizeIterator<Item = &Ended> {

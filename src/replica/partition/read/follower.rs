@@ -66,7 +66,10 @@ impl Partition {
                 let joined_bytes_max = (!follower.fills).then(|| log.config().segment_bytes as usize);
                 PartitionReader { source: Source::FollowerLog { log: log.reader(), joined_bytes_max }, upper, epoch }
             });
-            Ok((ReadOutcome { compaction: compaction_news(state, log), ..state.watermarks.outcome(log) }, reader))
+            Ok((
+                ReadOutcome { compaction: compaction_news(state, log, offset), ..state.watermarks.outcome(log) },
+                reader,
+            ))
         })
     }
 
@@ -143,10 +146,12 @@ fn belongs_to_bucket(state: &PartitionState, offset: Offset, follower: &Follower
     tier.sends_to_bucket(log, offset, if is_trusted { LeaderEpoch::NONE } else { follower.last_fetched_epoch })
 }
 
-/// Returns the facts about compaction that every response tells a follower.
-fn compaction_news(state: &PartitionState, log: &PartitionLog) -> LeaderCompaction {
+/// Returns the facts about compaction and producers for a follower that fetches from `offset`.
+fn compaction_news(state: &PartitionState, log: &PartitionLog, offset: Offset) -> LeaderCompaction {
+    let producers_start = log.producers_start().min(state.watermarks.high());
     let own = log.compaction();
     LeaderCompaction {
+        producers_start: if offset < producers_start { producers_start } else { Offset::ZERO },
         deletions_end: own.deletions_end,
         removed_tombstones_end: own.removed_tombstones_end,
         tombstones_needed_from: state.watermarks.tombstones_needed_from(),

@@ -119,7 +119,8 @@ impl Refusals {
                 Ok(value)
             }
             Err(
-                PartitionError::NotEnoughReplicas | PartitionError::Append(AppendError::TooManyTransactions { .. }),
+                PartitionError::NotEnoughReplicas
+                | PartitionError::Append(AppendError::TooManyTransactions { .. } | AppendError::TooManyProducers(_)),
             ) => Err(self.note(records, Reason::NotEnoughReplicas, hint, now)),
             Err(PartitionError::ReplicasBehind) => Err(self.note(records, Reason::ReplicasBehind, hint, now)),
             Err(PartitionError::Append(AppendError::NoSpace)) => Err(self.note(records, Reason::NoSpace, hint, now)),
@@ -169,6 +170,14 @@ impl Refusals {
             && refusal.is_before(header.base_sequence)
             && refusal.is_kept(now);
         explains.then(|| refusal.reason.error(hint))
+    }
+
+    /// Frees the memory of refusals that explain nothing any more, and of the gaps of forgotten producers.
+    pub(crate) fn forget_old(&mut self, knows: impl Fn(ProducerId) -> bool, now: Instant) {
+        self.by_producer.retain(|_, refusal| refusal.is_kept(now));
+        self.gaps.retain(|producer, gap| knows(*producer) || now.duration_since(gap.since) < REFUSAL_TIME);
+        self.by_producer.shrink_to_fit();
+        self.gaps.shrink_to_fit();
     }
 
     /// Called when this broker becomes leader anew: each producer's missing batches may be on their way again.

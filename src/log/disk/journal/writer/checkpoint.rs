@@ -5,6 +5,7 @@
 use super::Journal;
 use crate::disk::journal::file::{FILE_BYTES_MAX, JournalFile, file_bytes_min, path_of};
 use crate::disk::journal::spare::{Checkpoint, SYNC_INTERVAL, Spare};
+use highwater_budget::{Share, pool};
 use highwater_platform::{clock, disk, random};
 use std::io;
 use std::sync::atomic::Ordering;
@@ -42,7 +43,8 @@ impl Journal {
         };
         // The file grows before its lap. A short lap would leave little time to sync many segments.
         let wanted = if is_full { self.staging.lock().segments.len() as u64 * BYTES_PER_SEGMENT } else { 0 };
-        let file_bytes = wanted.clamp(file_bytes_min(), FILE_BYTES_MAX);
+        // A replay holds both files in memory, and a copy of their entries.
+        let file_bytes = wanted.min(pool(Share::LogCache).capacity() as u64).clamp(file_bytes_min(), FILE_BYTES_MAX);
         let next = match std::mem::take(&mut *spare) {
             Spare::Empty(file) if file.free_bytes() >= file_bytes / 2 => Some(file),
             Spare::Empty(_) => self.unless_failed(|| self.prepare(lap, file_bytes))?,
