@@ -20,13 +20,15 @@ pub(super) struct SegmentAge {
     is_first_unread: bool,
     /// The part of `segment.jitter.ms` by which this segment is rolled early, in millionths.
     jitter_share: u64,
+    /// The segment counts as old, whatever its age.
+    pub is_ended: bool,
 }
 
 /// The age of an empty segment.
 impl Default for SegmentAge {
     fn default() -> Self {
         let jitter_share = random::between(0..MILLION);
-        SegmentAge { first_ms: None, first_record_ms: None, is_first_unread: false, jitter_share }
+        SegmentAge { first_ms: None, first_record_ms: None, is_first_unread: false, jitter_share, is_ended: false }
     }
 }
 
@@ -76,7 +78,7 @@ impl SegmentAge {
 
     /// Whether the segment got its first batch longer ago than `segment.ms`.
     pub(crate) fn is_old(&self, config: &LogConfig, now_ms: i64) -> bool {
-        self.first_ms.is_some_and(|first_ms| self.are_far_apart(config, first_ms, now_ms))
+        self.is_ended || self.first_ms.is_some_and(|first_ms| self.are_far_apart(config, first_ms, now_ms))
     }
 
     /// Whether a record of `record_ms` is more than `segment.ms` newer than the segment's first one. Imported history

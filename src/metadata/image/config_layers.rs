@@ -12,6 +12,7 @@
 
 use super::configs::{Configs, given_min_isr};
 use crate::command::ConfigResource;
+use crate::group_partition::is_internal;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{Change, Definition};
 use highwater_config::key::{Key, Value};
@@ -19,6 +20,10 @@ use highwater_config::topic::{MIN_INSYNC_REPLICAS, TopicConfig};
 use highwater_ids::BrokerId;
 use imbl::OrdMap;
 use std::borrow::Cow;
+
+/// The bounds of the time within which a record of an internal topic is compacted.
+const INTERNAL_COMPACTION_LAG_MS_MIN: i64 = 10_000;
+const INTERNAL_COMPACTION_LAG_MS_MAX: i64 = 3_600_000;
 
 /// The place that a value comes from, the strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,11 +115,18 @@ impl<'a> ConfigLayers<'a> {
     /// Returns the configs in force of a topic.
     pub fn topic_config(&self, topic: &str) -> TopicConfig {
         let own = self.stored.own(&ConfigResource::Topic(topic.to_string()));
-        TopicConfig::resolve(
+        let mut config = TopicConfig::resolve(
             &|definition| in_force(self.of_resource(definition, own(definition.name))),
             &|definition| self.text_of(definition),
             self.stored.is_tiered(topic),
-        )
+        );
+        // Expired state must leave a coordinator's log even if no more records come.
+        if is_internal(topic) {
+            let lag_ms =
+                config.delete_retention_ms.clamp(INTERNAL_COMPACTION_LAG_MS_MIN, INTERNAL_COMPACTION_LAG_MS_MAX);
+            config.max_compaction_lag_ms = config.max_compaction_lag_ms.min(lag_ms.max(config.min_compaction_lag_ms));
+        }
+        config
     }
 }
 

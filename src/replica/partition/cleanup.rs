@@ -12,9 +12,13 @@ use highwater_log::partition::compaction::Pace;
 use highwater_log::partition::compaction::error::CompactionError;
 use highwater_log::partition::compaction::plan::Dirtiness;
 use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::group_partition::is_internal;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::simulated;
 use std::io;
+
+/// A new coordinator reads its whole log, so the segments of internal topics may roll from this size on.
+const INTERNAL_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 impl Partition {
     /// Hides all records below `offset`, which is at most the high watermark. Returns the new log start.
@@ -115,6 +119,11 @@ impl Partition {
 
     /// Returns how dirty the log is, if it is due for compaction. Waits for the disk.
     pub(crate) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
+        if is_internal(&self.topic)
+            && let Some(log) = &mut self.state.lock().log
+        {
+            log.end_dominant_segment(INTERNAL_SEGMENT_BYTES_MIN);
+        }
         // Retention rolls the segments of quiet logs, but by itself it comes too seldom for a short max.compaction.lag.ms.
         if self.with_log(|log| log.must_roll_for_compaction(now_ms)) == Some(true) {
             self.apply_retention(now_ms)?;

@@ -146,6 +146,13 @@ impl PartitionLog {
         self.config.compact && self.writer.age.is_old(&self.config, now_ms)
     }
 
+    /// Makes the active segment of a compacted log due for a roll once it has `bytes_min`, and is half of the log. So
+    /// the log's size follows its live keys, and the work of a pass is in proportion to the new records.
+    pub fn end_dominant_segment(&mut self, bytes_min: u64) {
+        let is_dominant = self.active().size() >= bytes_min.max(self.size_bytes() / 2);
+        self.writer.age.is_ended = self.config.compact && is_dominant;
+    }
+
     /// Returns the progress of this log's compaction.
     pub fn compaction(&self) -> CompactionState {
         self.compaction.state()

@@ -26,6 +26,11 @@ pub(crate) enum Fate {
     Removed,
 }
 
+/// So many markers without records get a later pass of their own, if they are an eighth of the bytes that were kept.
+const LONE_MARKERS_MIN: usize = 100;
+/// The least time until that pass, because the markers may have to stay again.
+const LONE_MARKERS_WAIT_MS: i64 = 10_000;
+
 /// The limits of one pass.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
@@ -61,6 +66,10 @@ pub(crate) struct Survivors {
     pub waiting: Option<WaitingTombstones>,
     /// Producers with records since their last marker. A caller that judges batches twice restores this in between.
     pub awaiting_marker: HashSet<ProducerId>,
+    /// The markers that stay although their records are gone, and the bytes of the other batches that stay. Both are
+    /// estimates, because a batch may be judged twice.
+    lone_markers: usize,
+    kept_bytes: usize,
 }
 
 impl Survivors {
@@ -74,6 +83,8 @@ impl Survivors {
             has_skipped: false,
             waiting: None,
             awaiting_marker: HashSet::new(),
+            lone_markers: 0,
+            kept_bytes: 0,
         }
     }
 
@@ -113,7 +124,17 @@ impl Survivors {
         if header.is_transactional() {
             self.awaiting_marker.insert(header.producer_id);
         }
-        if aborted.contains(header) { emptied(header, must_stay) } else { self.judge_records(header, batch, must_stay) }
+        let fate = if aborted.contains(header) {
+            emptied(header, must_stay)
+        } else {
+            self.judge_records(header, batch, must_stay)
+        };
+        self.kept_bytes += match &fate {
+            Fate::Stays => batch.len(),
+            Fate::Rewritten(bytes) => bytes.len(),
+            Fate::Removed => 0,
+        };
+        fate
     }
 
     /// A marker stays as long as any replica may have a record of its transaction. A copy that got the record from one
@@ -125,6 +146,7 @@ impl Survivors {
         }
         // A consumer may have read the transaction's records just before they were removed. It gets time for the marker.
         let Some(horizon_ms) = header.delete_horizon_ms() else {
+            self.note_lone_marker(header);
             return match retain(batch, ANY_SIZE, Some(now_ms.saturating_add(delete_retention_ms)), |_| true) {
                 Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
                 Ok(Retained::Unchanged | Retained::Nothing) | Err(_) => Fate::Stays,
@@ -133,10 +155,20 @@ impl Survivors {
         // The records that replaced those of the transaction may lie far behind the marker.
         let needed_until = compacted_end.max(header.end_offset());
         if must_stay || now_ms < horizon_ms || needed_until > tombstones_needed_from {
+            self.note_lone_marker(header);
             return Fate::Stays;
         }
         self.removed_tombstones_end = self.removed_tombstones_end.max(needed_until);
         Fate::Removed
+    }
+
+    /// A log without new records would otherwise keep the markers of all its past transactions.
+    fn note_lone_marker(&mut self, header: &BatchHeader) {
+        self.lone_markers += 1;
+        if self.lone_markers >= LONE_MARKERS_MIN && 8 * self.lone_markers * header.size() >= self.kept_bytes {
+            let horizon_ms = self.rules.now_ms.saturating_add(self.rules.delete_retention_ms.max(LONE_MARKERS_WAIT_MS));
+            self.waiting.get_or_insert(WaitingTombstones { first_end: header.end_offset(), horizon_ms });
+        }
     }
 
     fn judge_records(&mut self, header: &BatchHeader, batch: &[u8], must_stay: bool) -> Fate {
