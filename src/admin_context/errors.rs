@@ -122,6 +122,7 @@ pub fn of_intent(error: &IntentError) -> Status {
 pub fn of_group(group: &str, error: &GroupError) -> Status {
     let code = match error {
         GroupError::NotCoordinator | GroupError::Loading | GroupError::NotAvailable => Code::Unavailable,
+        GroupError::Shortage(_) => Code::ResourceExhausted,
         GroupError::GroupNotFound => Code::NotFound,
         GroupError::InvalidGroupId | GroupError::OffsetMetadataTooLarge | GroupError::UnknownTopicOrPartition => {
             Code::InvalidArgument

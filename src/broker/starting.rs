@@ -101,6 +101,7 @@ impl StartedParts {
         let guarding =
             recoverer.format.clone().run(node.quorum.clone(), channel.clone(), self.control_stop.subscribe());
         self.control.handle().spawn(guarding);
+        tokio::spawn(highwater_metadata::group_memory::charge(node.quorum.clone()));
         let bucket_keeper = self.start_bucket(&node.quorum, replica_client.clone());
 
         self.health.starting("opening the logs");

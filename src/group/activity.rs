@@ -58,7 +58,7 @@ impl GroupActivity {
 fn subscribed(machine: &Machine, stored: Option<&Group>) -> Option<BTreeSet<String>> {
     let mut all = BTreeSet::new();
     match machine {
-        Machine::Share(_) => return None,
+        Machine::Share(_) | Machine::Dormant(_) => return None,
         Machine::Classic(group) => {
             for metadata in group.metadata() {
                 all.extend(embedded::subscribed_topics(&metadata)?);

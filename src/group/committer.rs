@@ -188,6 +188,7 @@ impl Committer {
             writes.push(pending);
         }
         self.since = now;
+        self.waiting.shrink_to(2 * self.waiting.len());
         if writes.is_empty() {
             return;
         }
@@ -285,7 +286,7 @@ impl Committer {
                 let _gone = sender.send(outcome);
             }
         }
-        let wants_more = handle.lock().finish_commit();
+        let wants_more = runtime.with_group(&partition, &handle, |state, _| (state.finish_commit(), Vec::new()));
         if wants_more {
             self.take_queued((partition, handle));
         }
@@ -354,7 +355,7 @@ impl PendingWrite {
                 Proposal::Write { .. } => self.parts.front(),
                 Proposal::Remove(_) => None,
             };
-            let size = encoded_bytes(&write);
+            let size = encoded_bytes(&(&self.handle.group, write));
             if *bytes > 0 && bytes.saturating_add(size) > INTENT_BYTES_MAX {
                 break;
             }

@@ -11,11 +11,10 @@ use super::handle::AnswerSender;
 use super::lag_watch::LagWatch;
 use super::limits::refuses;
 use super::log_ends::LogEndsSource;
-use super::offsets::expirer::Expirer;
 use super::offsets_partition::LedGroup;
 use super::runtime::{GroupRuntime, ImageSource};
 use super::settings::{MEMBER_ID_PREFIX_BYTES_MAX, Settings};
-use highwater_config::coordinator::LAG_INTERVAL;
+use highwater_config::coordinator::{LAG_INTERVAL, MEMORY_MAX_BYTES};
 use highwater_config::node::NodeConfig;
 use highwater_ids::BrokerId;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
@@ -25,9 +24,11 @@ use highwater_platform::random;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_telemetry::limits;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+
+/// The share that one byte of a member needs, with its copy in the image and the room for a failover.
+const SHARE_PER_MEMBER_BYTE: usize = 8;
 
 /// The other parts of the broker that the coordinator needs.
 pub struct CoordinatorParts {
@@ -53,15 +54,19 @@ impl Coordinator {
         let updates = parts.quorum.subscribe();
         let quorum = parts.quorum;
         let settings = Settings::of(&parts.config.kafka, parts.config.node_id);
+        let wanted = parts.config.kafka.explicit(MEMORY_MAX_BYTES).unwrap_or(0).saturating_mul(SHARE_PER_MEMBER_BYTE);
+        if wanted > settings.pools.groups.capacity() {
+            settings.pools.groups.fix_limit(wanted);
+        }
         let runtime = start_runtime(parts.config.node_id, settings, Box::new(move || quorum.image()), parts.controller);
         parts.local_partitions.add_listener(runtime.clone());
         tokio::spawn(GroupRuntime::follow_topics(Arc::downgrade(&runtime), updates));
         tokio::spawn(GroupRuntime::run_publisher(Arc::downgrade(&runtime), runtime.wake_publisher.clone()));
         let interval = Duration::from_millis(runtime.settings.expiry_interval_ms.unsigned_abs());
-        tokio::spawn(Expirer::run(Arc::downgrade(&runtime), interval));
+        tokio::spawn(GroupRuntime::run_expirer(Arc::downgrade(&runtime), interval));
         let lag = LagWatch::new(parts.log_ends);
         let interval = parts.config.kafka.get(LAG_INTERVAL);
-        tokio::spawn(lag.clone().run(Arc::downgrade(&runtime), interval));
+        tokio::spawn(lag.clone().run(Arc::downgrade(&runtime), interval, runtime.memory.offsets.pool().charge(0)));
         Coordinator { runtime, lag }
     }
 
@@ -80,8 +85,9 @@ impl Coordinator {
         // Check before a group is created: a group that was created for a refused join would stay behind unused.
         join.check(&self.runtime.settings.rules)?;
         self.check_memory(&join.group, join.bytes(), join.member.is_empty())?;
+        self.runtime.admit_member(&join.group, (&join.member, join.instance.as_deref()), join.bytes(), true)?;
         let handle = if join.member.is_empty() {
-            partition.group_or_new(&join.group, self.runtime.settings.rules, self.runtime.timers.now())?
+            self.runtime.group_or_new(&partition, &join.group, &self.runtime.memory.offsets)?
         } else {
             partition.group(&join.group)?.ok_or(GroupError::UnknownMember)?
         };
@@ -100,6 +106,7 @@ impl Coordinator {
         self.check_group_id(&sync.group)?;
         let (partition, handle) = self.find(&sync.group)?.ok_or(GroupError::UnknownMember)?;
         handle.lock().unheard_statics.check(&sync.member, sync.instance.as_deref())?;
+        self.runtime.admit_assignment(&handle.lock().machine, &sync)?;
         let (sender, receiver) = oneshot::channel();
         self.runtime.with_group(&partition, &handle, |state, now| {
             let ticket = state.park(AnswerSender::Sync(sender));
@@ -136,8 +143,9 @@ impl Coordinator {
         beat.check(&self.runtime.settings.rules.limits)?;
         let is_new = beat.epoch == JOIN;
         self.check_memory(&beat.group, if is_new || beat.topics.is_some() { beat.bytes() } else { 0 }, is_new)?;
+        self.runtime.admit_member(&beat.group, (&beat.member, beat.instance.as_deref()), beat.bytes(), is_new)?;
         let handle = if is_new {
-            partition.group_or_new(&beat.group, self.runtime.settings.rules, self.runtime.timers.now())?
+            self.runtime.group_or_new(&partition, &beat.group, &self.runtime.memory.offsets)?
         } else {
             partition.group(&beat.group)?.ok_or(GroupError::UnknownMember)?
         };
@@ -162,12 +170,12 @@ impl Coordinator {
         Ok(self.runtime.with_group(&partition, &handle, |state, now| state.machine.leave(members, now)))
     }
 
-    /// Checks that the broker has memory left for `new_bytes` more bytes. Members get a quarter more than newcomers, so
+    /// Checks `new_bytes` against `highwater.group.memory.max.bytes`. Members get a quarter more than newcomers, so
     /// that they can still change their subscriptions.
     pub(super) fn check_memory(&self, group: &str, new_bytes: usize, is_new: bool) -> Result<(), GroupError> {
         let max = self.runtime.settings.rules.limits.memory_bytes;
         let max = if is_new { max } else { max.saturating_add(max / 4) };
-        let held = self.runtime.total_bytes.load(Ordering::Relaxed);
+        let held = self.runtime.memory.member_bytes();
         let is_full =
             new_bytes > 0 && refuses(&limits::GROUP_MEMORY_BYTES, group, "more memory", held + new_bytes, max);
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
@@ -192,7 +200,7 @@ impl Coordinator {
     }
 }
 
-/// Starts the runtime, and the committer that takes its groups' writes.
+/// Starts the runtime, the committer that takes its groups' writes, and the removal of unused groups.
 fn start_runtime(
     broker: BrokerId,
     settings: Settings,
@@ -202,6 +210,7 @@ fn start_runtime(
     let (commits, queue) = mpsc::unbounded_channel();
     let runtime = GroupRuntime::start(broker, settings, image, controller, commits);
     tokio::spawn(Committer::run(Arc::downgrade(&runtime), queue));
+    tokio::spawn(GroupRuntime::run_sweeper(Arc::downgrade(&runtime), runtime.wake_sweeper.clone()));
     runtime
 }
 

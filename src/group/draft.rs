@@ -10,6 +10,9 @@ use highwater_metadata::image::groups;
 use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, HashMap};
 
+/// The heap of one changed member's id, or of the entries for one blob.
+const ENTRY_BYTES: usize = 192;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Draft {
     attempts: u64,
@@ -55,6 +58,11 @@ impl Draft {
     /// Tells whether nothing has changed since the last write known to be committed.
     pub(crate) fn is_unchanged(&self) -> bool {
         self.changed.is_empty()
+    }
+
+    /// Estimates the heap without the opaque bytes, which count for their members.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        (self.changed.len() + self.blobs.len()) * ENTRY_BYTES
     }
 
     /// Counts one more reference to these bytes, and returns their id.
@@ -156,6 +164,7 @@ impl Draft {
             }
             stays
         });
+        self.ids.shrink_to(2 * self.ids.len());
     }
 }
 

@@ -1,6 +1,7 @@
 //! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin_context/errors.rs`
 //! to those of gRPC.
 
+use highwater_budget::Shortage;
 use highwater_log::error::AppendError;
 use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
@@ -15,6 +16,8 @@ pub enum GroupError {
     Loading,
     #[error("the coordinator is not available; try again")]
     NotAvailable,
+    #[error(transparent)]
+    Shortage(#[from] Shortage),
     #[error("the group has no member with this id")]
     UnknownMember,
     #[error("join again with the member id given")]

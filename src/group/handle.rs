@@ -5,6 +5,7 @@ use super::consumer::requests::HeartbeatAnswer;
 use super::effect::{Attempt, Effect, Ticket};
 use super::error::GroupError;
 use super::machine::Machine;
+use super::memory::{GroupAccount, GroupUsage, PartitionTotals};
 use super::offsets::committed::Offsets;
 use super::revisions::Revisions;
 use super::streams::requests::HeartbeatResponse;
@@ -14,14 +15,16 @@ use highwater_metadata::group_change::GroupWrite;
 use highwater_platform::clock;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 
 /// A deadline that is checked later than this was missed because this process did not run.
 const LATE_DEADLINE_MS: Millis = 1_000;
 /// The least time between two restarts of a group's sessions for that reason.
 const RESTART_INTERVAL_MS_MIN: Millis = 120_000;
+/// The heap of a group's entries in the maps of its partition. Its name is there twice, and once in the handle.
+const ENTRIES_BYTES: usize = 192;
 
 /// The channel for the answer to a parked request.
 pub(crate) enum AnswerSender {
@@ -43,32 +46,6 @@ pub(crate) enum Proposal {
     Remove(oneshot::Sender<Result<(), GroupError>>),
 }
 
-/// Bytes that all groups of this broker take.
-pub(crate) type TotalBytes = Arc<AtomicUsize>;
-
-/// One group's share of [`TotalBytes`].
-struct ByteShare {
-    total_bytes: TotalBytes,
-    bytes: usize,
-}
-
-impl ByteShare {
-    fn set(&mut self, bytes: usize) {
-        if bytes >= self.bytes {
-            self.total_bytes.fetch_add(bytes - self.bytes, Ordering::Relaxed);
-        } else {
-            self.total_bytes.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
-        }
-        self.bytes = bytes;
-    }
-}
-
-impl Drop for ByteShare {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
 /// A group that this broker coordinates.
 pub(crate) struct GroupHandle {
     pub group: String,
@@ -83,11 +60,13 @@ pub(crate) struct GroupState {
     parked: BTreeMap<Ticket, AnswerSender>,
     tickets: u64,
     /// The newest change that the committer has not taken yet. Raft gets a group's writes one after the other.
-    proposed: Option<Proposal>,
+    proposed: Option<Box<Proposal>>,
     is_committing: bool,
     /// Kept for the committer.
     pub revisions: Revisions,
-    share: ByteShare,
+    account: GroupAccount,
+    /// When the group last had a member or a commit, or was loaded, by the wall clock.
+    pub used_ms: i64,
     /// The deadline under which the timers hold this group.
     pub scheduled: Option<Millis>,
     /// The last deadline was checked too late.
@@ -105,10 +84,8 @@ pub(crate) struct FollowUp {
 }
 
 impl GroupHandle {
-    pub(crate) fn new(group: String, machine: Machine, offsets: Offsets, total_bytes: TotalBytes) -> GroupHandle {
-        let mut share = ByteShare { total_bytes, bytes: 0 };
-        share.set(machine.bytes());
-        let state = GroupState {
+    pub(crate) fn new(group: String, machine: Machine, offsets: Offsets, totals: Arc<PartitionTotals>) -> GroupHandle {
+        let mut state = GroupState {
             machine,
             offsets,
             unheard_statics: UnheardStatics::default(),
@@ -117,21 +94,74 @@ impl GroupHandle {
             proposed: None,
             is_committing: false,
             revisions: Revisions::default(),
-            share,
+            account: GroupAccount::new(totals),
+            used_ms: clock::wall_ms(),
             scheduled: None,
             is_late: false,
             sessions_restarted_at: None,
         };
+        state.count(&group);
         GroupHandle { group, state: Mutex::new(state) }
     }
 
     /// Locks the group. The lock is never held over an await.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, GroupState> {
-        self.state.lock()
+    pub(crate) fn lock(&self) -> LockedGroup<'_> {
+        LockedGroup { name: &self.group, state: self.state.lock(), is_changed: false }
+    }
+}
+
+/// Counts a changed group's memory when its lock is released, so that no change is missed.
+pub(crate) struct LockedGroup<'a> {
+    name: &'a str,
+    state: MutexGuard<'a, GroupState>,
+    is_changed: bool,
+}
+
+impl Deref for LockedGroup<'_> {
+    type Target = GroupState;
+
+    fn deref(&self) -> &GroupState {
+        &self.state
+    }
+}
+
+impl DerefMut for LockedGroup<'_> {
+    fn deref_mut(&mut self) -> &mut GroupState {
+        self.is_changed = true;
+        &mut self.state
+    }
+}
+
+impl Drop for LockedGroup<'_> {
+    fn drop(&mut self) {
+        if self.is_changed {
+            self.state.count(self.name);
+        }
     }
 }
 
 impl GroupState {
+    fn count(&mut self, name: &str) {
+        let GroupState { machine, offsets, account, .. } = self;
+        account.set(GroupUsage {
+            group_bytes: size_of::<GroupHandle>() + ENTRIES_BYTES + 3 * name.len() + machine.heap_bytes(),
+            member_bytes: machine.bytes(),
+            offset_bytes: offsets.visible_bytes(),
+            pending_bytes: offsets.pending_bytes(),
+            share_state_bytes: offsets.shares.heap_bytes(),
+            is_unused: (machine.is_dormant() || machine.is_dead()) && offsets.is_empty(),
+        });
+    }
+
+    /// Makes the group dormant if it is empty, and no request or write is under way.
+    pub(crate) fn sleep_if_idle(&mut self) {
+        if self.machine.is_empty() && !self.is_committing && self.parked.is_empty() {
+            self.machine.sleep_if_idle();
+            // An emptied map would keep its last node.
+            (self.parked, self.unheard_statics) = Default::default();
+        }
+    }
+
     /// Parks a request until an effect answers it. Bound: a member has at most one parked request of each kind, and the
     /// number of members is bounded.
     pub(crate) fn park(&mut self, answer: AnswerSender) -> Ticket {
@@ -192,13 +222,12 @@ impl GroupState {
                 Effect::LongEmpty => follow_up.is_long_empty = true,
             }
         }
-        self.share.set(self.machine.bytes());
         follow_up
     }
 
     /// Replaces the change that is waiting for the committer. Returns true if the committer must be told.
     pub(crate) fn propose(&mut self, proposal: Proposal) -> bool {
-        self.proposed = Some(proposal);
+        self.proposed = Some(Box::new(proposal));
         !std::mem::replace(&mut self.is_committing, true)
     }
 
@@ -211,7 +240,7 @@ impl GroupState {
 
     /// Takes the waiting change. The committer calls this once each time that it is told of the group.
     pub(crate) fn take_proposal(&mut self) -> Option<Proposal> {
-        self.proposed.take()
+        self.proposed.take().map(|proposal| *proposal)
     }
 
     /// Ends the commit that is under way. Returns true if another change is waiting.
@@ -224,12 +253,15 @@ impl GroupState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory::GroupMemory;
     use crate::settings::Settings;
+    use highwater_ids::BrokerId;
 
     #[test]
     fn sessions_restart_at_the_first_late_check_only() {
         let machine = Machine::new(Settings::for_tests().rules, 0);
-        let handle = GroupHandle::new("g".into(), machine, Offsets::default(), TotalBytes::default());
+        let totals = PartitionTotals::new(GroupMemory::new(&Settings::for_tests().pools, BrokerId(1)));
+        let handle = GroupHandle::new("g".into(), machine, Offsets::default(), totals);
         let mut state = handle.lock();
         assert!(!state.should_restart_sessions(LATE_DEADLINE_MS, 50_000));
         assert!(state.should_restart_sessions(LATE_DEADLINE_MS + 1, 100_000));

@@ -116,14 +116,14 @@ pub struct Unlisted {
 /// The lags of many groups at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lags {
-    by_group: BTreeMap<Arc<str>, Vec<Lag>>,
+    pub(crate) by_group: BTreeMap<Arc<str>, Arc<[Lag]>>,
     /// The number of each group's partitions that were not measured, because there are too many.
     pub unmeasured: BTreeMap<Arc<str>, usize>,
 }
 
 impl Lags {
     pub fn of(&self, group: &str) -> &[Lag] {
-        self.by_group.get(group).map_or(&[], Vec::as_slice)
+        self.by_group.get(group).map_or(&[], |lags| lags)
     }
 
     pub fn total(&self, group: &str, now_ms: i64) -> LagTotal {
@@ -136,7 +136,7 @@ impl Lags {
         lags.clone().next().map(|_| LagTotal::of(lags, self.unmeasured_of(group), now_ms))
     }
 
-    fn unmeasured_of(&self, group: &str) -> usize {
+    pub(crate) fn unmeasured_of(&self, group: &str) -> usize {
         self.unmeasured.get(group).copied().unwrap_or(0)
     }
 
@@ -153,10 +153,9 @@ impl Lags {
         let mut times = 0;
         for position in positions[begin..].iter().chain(&positions[..begin]) {
             let question = questions.entry(position.partition).or_insert_with(|| Question::of(position.partition));
-            let wanted = self.wanted_time(position);
-            if let Some(offset) = wanted
+            if times < times_max
+                && let Some(offset) = self.wanted_time(position)
                 && !question.times_of.contains(&offset)
-                && times < times_max
             {
                 question.times_of.push(offset);
                 times += 1;
@@ -184,13 +183,14 @@ impl Lags {
         ends: &BTreeMap<TopicPartition, LogEnds>,
         questions: &[Question],
     ) -> Lags {
-        let asked: BTreeMap<TopicPartition, &Question> =
-            questions.iter().map(|question| (question.partition, question)).collect();
+        let mut asked = BTreeMap::new();
+        for Question { partition, times_of, .. } in questions {
+            asked.extend(times_of.iter().enumerate().map(|(index, offset)| ((*partition, *offset), index)));
+        }
         let mut by_group: BTreeMap<Arc<str>, Vec<Lag>> = BTreeMap::new();
         for position in positions {
             let (former, ends) = (self.find(position), ends.get(&position.partition));
-            let told = ends.zip(asked.get(&position.partition)).and_then(|(ends, question)| {
-                let index = question.times_of.iter().position(|offset| *offset == position.committed)?;
+            let told = ends.zip(asked.get(&(position.partition, position.committed))).and_then(|(ends, &index)| {
                 Some(match *ends.times.get(index)? {
                     None => OldestRecord::Absent,
                     Some(ms @ 0..) => OldestRecord::WrittenAt { ms },
@@ -220,6 +220,7 @@ impl Lags {
             });
         }
         by_group.values_mut().for_each(|lags| lags.sort_by_key(|lag| lag.partition));
+        let by_group = by_group.into_iter().map(|(group, lags)| (group, lags.into())).collect();
         Lags { by_group, unmeasured: BTreeMap::new() }
     }
 

@@ -41,7 +41,7 @@ impl GroupRuntime {
         // This image is no older than the one that the former coordinator used. So the loaded offsets belong to the
         // topics that have their names in it, unless a topic was recreated before any of its tombstones was replicated.
         let begun = self.image();
-        let partition = Arc::new(OffsetsPartition::loading(id, epoch, log, self.total_bytes.clone()));
+        let partition = Arc::new(OffsetsPartition::loading(id, epoch, log, self.memory.clone()));
         let former = self.partitions.write().insert(id.partition, partition.clone());
         let runtime = self.to_arc();
         self.spawn_after(former, async move { runtime.load(partition, begun).await });
@@ -81,7 +81,7 @@ impl GroupRuntime {
         if awaits_markers {
             self.tokio.spawn(partition.clone().read_markers(end));
         }
-        for handle in &handles {
+        for handle in handles.iter().filter(|handle| !handle.lock().machine.is_dormant()) {
             self.with_group(&partition, handle, |state, now| ((), state.machine.topics_changed(now)));
         }
         logging::info!(

@@ -34,11 +34,13 @@
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
-//! `settings` have all bounds. The drawing in `metadata/lib.rs` shows the way through Raft.
+//! `settings` have all bounds. `memory` counts the heap of all groups, `admission` refuses more, and `dormant` is the
+//! small form of an empty group. The drawing in `metadata/lib.rs` shows the way through Raft.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
 mod activity;
+mod admission;
 pub mod assigned;
 mod assignment_pace;
 pub mod assignor;
@@ -48,6 +50,7 @@ mod committer;
 pub mod consumer;
 pub mod coordinator;
 pub mod counts;
+mod dormant;
 mod draft;
 mod effect;
 pub mod error;
@@ -61,6 +64,7 @@ mod leadership;
 mod limits;
 pub mod log_ends;
 mod machine;
+mod memory;
 mod names;
 pub mod offsets;
 mod offsets_partition;
@@ -71,6 +75,7 @@ mod revisions;
 mod runtime;
 mod settings;
 pub mod share;
+mod small_map;
 mod split;
 pub mod streams;
 mod streams_members;

@@ -2,10 +2,8 @@
 //!
 //! The runtime uses only this type. It hands in events, performs the effects in order, and asks for the next deadline.
 
-mod joins;
-mod offset_checks;
-
 use super::classic::requests::{Leaver, SyncGroup};
+use super::dormant::DormantGroup;
 use super::effect::{Attempt, Effect, Ticket};
 use super::error::GroupError;
 use super::offsets::committed::Offsets;
@@ -19,10 +17,12 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Machine {
-    Classic(classic::Group),
-    Consumer(consumer::Group),
-    Share(ShareGroup),
-    Streams(streams::Group),
+    Classic(Box<classic::Group>),
+    Consumer(Box<consumer::Group>),
+    Share(Box<ShareGroup>),
+    Streams(Box<streams::Group>),
+    /// Takes no events. The runtime wakes the group for each.
+    Dormant(DormantGroup),
 }
 
 /// A share group keeps its type even when it is empty, because its states would be lost.
@@ -31,19 +31,31 @@ const NOT_FOR_CONSUMERS: GroupError = GroupError::OtherType("share");
 /// Evaluates the expression for the group, whatever its type. All types have the methods that are called this way.
 macro_rules! any_kind {
     ($machine:expr, $group:ident => $call:expr) => {
+        any_kind!($machine, $group => $call, _ => not_woken())
+    };
+    ($machine:expr, $group:ident => $call:expr, $dormant:pat => $otherwise:expr) => {
         match $machine {
             Machine::Classic($group) => $call,
             Machine::Consumer($group) => $call,
             Machine::Share($group) => $call,
             Machine::Streams($group) => $call,
+            Machine::Dormant($dormant) => $otherwise,
         }
     };
+}
+
+mod joins;
+mod memory;
+mod offset_checks;
+
+fn not_woken() -> ! {
+    unreachable!("a dormant group is woken before each event")
 }
 
 impl Machine {
     /// Creates a group without members.
     pub(crate) fn new(rules: Rules, now: Millis) -> Machine {
-        Machine::Classic(classic::Group::new(rules, now))
+        Machine::Classic(Box::new(classic::Group::new(rules, now)))
     }
 
     /// Creates a group that the image does not have. A reset may have written share states before the group was
@@ -51,7 +63,7 @@ impl Machine {
     pub(crate) fn of_offsets(name: &str, rules: Rules, offsets: &Offsets, image: &Arc<Image>, now: Millis) -> Machine {
         match offsets.shares.all().is_empty() {
             true => Machine::new(rules, now),
-            false => Machine::Share(ShareGroup::new(name, rules, image)),
+            false => Machine::Share(Box::new(ShareGroup::new(name, rules, image))),
         }
     }
 
@@ -59,22 +71,26 @@ impl Machine {
     pub(crate) fn restore(name: &str, rules: Rules, group: &groups::Group, image: &Arc<Image>, now: Millis) -> Machine {
         let group = &*pieces::joined(group);
         match &group.header {
-            GroupHeader::Streams { .. } => Machine::Streams(streams::Group::restore(name, rules, group, image, now)),
+            GroupHeader::Streams { .. } => {
+                Machine::Streams(Box::new(streams::Group::restore(name, rules, group, image, now)))
+            }
             GroupHeader::Classic { .. } => {
                 let (group, changed) = consumer::finish_torn_downgrade(group, image);
                 let mut group = classic::Group::restore(rules, &group, now);
                 group.mark_members_changed(&changed);
-                Machine::Classic(group)
+                Machine::Classic(Box::new(group))
             }
-            GroupHeader::Consumer { .. } => Machine::Consumer(consumer::Group::restore(name, rules, group, image, now)),
-            GroupHeader::Share { .. } => Machine::Share(ShareGroup::restore(name, rules, group, image, now)),
+            GroupHeader::Consumer { .. } => {
+                Machine::Consumer(Box::new(consumer::Group::restore(name, rules, group, image, now)))
+            }
+            GroupHeader::Share { .. } => Machine::Share(Box::new(ShareGroup::restore(name, rules, group, image, now))),
         }
     }
 
     /// Gives the group the metadata image. Its next event reads topics and configs from there.
     pub(crate) fn use_image(&mut self, image: impl FnOnce() -> Arc<Image>) {
         match self {
-            Machine::Classic(_) => {}
+            Machine::Classic(_) | Machine::Dormant(_) => {}
             Machine::Consumer(group) => group.set_image(&image()),
             Machine::Share(group) => group.set_image(image()),
             Machine::Streams(group) => group.set_image(&image()),
@@ -83,13 +99,13 @@ impl Machine {
 
     /// Tells whether the group needs calls of [`Machine::topics_changed`].
     pub(crate) fn follows_topics(&self) -> bool {
-        !matches!(self, Machine::Classic(_))
+        !matches!(self, Machine::Classic(_) | Machine::Dormant(_))
     }
 
     /// Handles topics that were created, deleted or given more partitions.
     pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         match self {
-            Machine::Classic(_) => Vec::new(),
+            Machine::Classic(_) | Machine::Dormant(_) => Vec::new(),
             Machine::Consumer(group) => group.topics_changed(now),
             Machine::Share(group) => group.topics_changed(now),
             Machine::Streams(group) => group.topics_changed(now),
@@ -100,7 +116,9 @@ impl Machine {
         match self {
             Machine::Classic(group) => group.sync(ticket, sync, now),
             Machine::Consumer(group) => group.sync(ticket, &sync, now),
-            Machine::Share(_) | Machine::Streams(_) => vec![Effect::Synced(ticket, Err(GroupError::UnknownMember))],
+            Machine::Share(_) | Machine::Streams(_) | Machine::Dormant(_) => {
+                vec![Effect::Synced(ticket, Err(GroupError::UnknownMember))]
+            }
         }
     }
 
@@ -115,7 +133,7 @@ impl Machine {
         match self {
             Machine::Classic(group) => group.heartbeat(member, instance, generation, now),
             Machine::Consumer(group) => group.classic_heartbeat(member, instance, generation, now),
-            Machine::Share(_) | Machine::Streams(_) => Err(GroupError::UnknownMember),
+            Machine::Share(_) | Machine::Streams(_) | Machine::Dormant(_) => Err(GroupError::UnknownMember),
         }
     }
 
@@ -128,7 +146,7 @@ impl Machine {
                     members.iter().map(|leaver| group.classic_leave(leaver, now)).unzip();
                 (outcomes, effects.into_iter().flatten().collect())
             }
-            Machine::Share(_) | Machine::Streams(_) => {
+            Machine::Share(_) | Machine::Streams(_) | Machine::Dormant(_) => {
                 (vec![Err(GroupError::UnknownMember); members.len()], Vec::new())
             }
         }
@@ -169,7 +187,7 @@ impl Machine {
     /// Returns the time of the next [`Machine::tick`], if no other event comes first. It may be too early, never too
     /// late.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        any_kind!(self, group => group.next_deadline())
+        any_kind!(self, group => group.next_deadline(), _ => None)
     }
 
     /// Starts all sessions anew after the coordinator itself did not run, because it cannot know which members were
@@ -196,12 +214,13 @@ impl Machine {
             Machine::Consumer(group) => group.phase() == consumer::Phase::Empty,
             Machine::Share(group) => group.phase() == consumer::Phase::Empty,
             Machine::Streams(group) => group.phase() == streams::Phase::Empty,
+            Machine::Dormant(_) => true,
         }
     }
 
     /// Tells whether the group has never had a member. If it has no offsets either, it may become a group of any type.
     pub(crate) fn is_unused(&self) -> bool {
-        matches!(self, Machine::Classic(_)) && self.is_empty() && self.protocol_type().is_empty()
+        self.is_empty() && self.protocol_type().is_empty()
     }
 
     /// Tells whether the group was deleted or has moved to another broker.
@@ -211,27 +230,28 @@ impl Machine {
             Machine::Consumer(group) => group.phase() == consumer::Phase::Dead,
             Machine::Share(group) => group.phase() == consumer::Phase::Dead,
             Machine::Streams(group) => group.phase() == streams::Phase::Dead,
+            Machine::Dormant(_) => false,
         }
     }
 
     /// Returns the group's state by Kafka's name.
     pub(crate) fn state_name(&self) -> &'static str {
-        any_kind!(self, group => group.phase().name())
+        any_kind!(self, group => group.phase().name(), _ => classic::Phase::Empty.name())
     }
 
     /// Returns the state as a metric label.
     pub(crate) fn state_label(&self) -> &'static str {
-        any_kind!(self, group => group.phase().label())
+        any_kind!(self, group => group.phase().label(), _ => classic::Phase::Empty.label())
     }
 
     /// Returns the bytes that the members take, without their assignments, and those of member ids that were given out.
     pub(crate) fn bytes(&self) -> usize {
-        any_kind!(self, group => group.bytes())
+        any_kind!(self, group => group.bytes(), dormant => dormant.bytes())
     }
 
     /// Reports how near the group is to its limits, for metrics. Visits every member.
     pub(crate) fn note_usage(&self) {
-        any_kind!(self, group => group.note_usage())
+        any_kind!(self, group => group.note_usage(), _ => ())
     }
 
     /// Returns the group's type by Kafka's name.
@@ -241,7 +261,12 @@ impl Machine {
             Machine::Consumer(_) => "consumer",
             Machine::Share(_) => "share",
             Machine::Streams(_) => "streams",
+            Machine::Dormant(dormant) => dormant.header.type_name(),
         }
+    }
+
+    pub(crate) fn is_share(&self) -> bool {
+        self.type_name() == "share"
     }
 
     pub(crate) fn protocol_type(&self) -> &str {
@@ -250,10 +275,11 @@ impl Machine {
             Machine::Consumer(_) => "consumer",
             Machine::Share(_) => "share",
             Machine::Streams(_) => "streams",
+            Machine::Dormant(dormant) => dormant.header.protocol_type(),
         }
     }
 
     pub(crate) fn member_count(&self) -> usize {
-        any_kind!(self, group => group.member_count())
+        any_kind!(self, group => group.member_count(), _ => 0)
     }
 }

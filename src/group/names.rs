@@ -1,4 +1,4 @@
-//! Keeps one copy of each name, because a million offsets share a few thousand topics and groups.
+//! Keeps one copy of each name, because a million offsets share a few thousand topics.
 
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -29,6 +29,7 @@ impl Names {
         }
         if kept.names.len() >= kept.sweep_at.max(KEPT_MIN) {
             kept.names.retain(|name| Arc::strong_count(name) > 1);
+            kept.names.shrink_to_fit();
             kept.sweep_at = 2 * kept.names.len();
         }
         let shared: Arc<str> = name.into();

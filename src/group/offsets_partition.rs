@@ -1,9 +1,10 @@
 //! One offsets partition that this broker leads, in one leader epoch, with the groups that it therefore coordinates.
 
 use super::error::GroupError;
-use super::handle::{GroupHandle, TotalBytes};
+use super::handle::GroupHandle;
 use super::limits::refuses;
 use super::machine::Machine;
+use super::memory::{GroupMemory, PartitionTotals};
 use super::offsets::committed::Offsets;
 use super::offsets::loaded::{OpenTransactions, Published};
 use super::offsets::log::OffsetsLog;
@@ -16,7 +17,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::groups::Group;
 use highwater_telemetry::limits;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -33,11 +34,13 @@ pub(crate) struct OffsetsPartition {
     pub epoch: LeaderEpoch,
     pub log: Arc<dyn OffsetsLog>,
     gone: AtomicBool,
-    total_bytes: TotalBytes,
+    pub totals: Arc<PartitionTotals>,
     /// The highest revision that any write of these groups has carried.
     revision: AtomicU64,
     /// The groups by name; `None` while they are being loaded.
     handles: Mutex<Option<GroupHandles>>,
+    /// The share groups among them, which are visited every second. No group may be locked under this lock.
+    share_groups: Mutex<GroupHandles>,
     /// A task is waiting to try again to delete offsets of deleted topics; see `offsets/tombstones.rs`.
     pub tombstones_are_due: AtomicBool,
     /// No group may be locked under this lock. Bound: the transactions that their coordinators have verified.
@@ -55,14 +58,15 @@ impl OffsetsPartition {
         id: TopicPartition,
         epoch: LeaderEpoch,
         log: Arc<dyn OffsetsLog>,
-        total_bytes: TotalBytes,
+        memory: Arc<GroupMemory>,
     ) -> OffsetsPartition {
         OffsetsPartition {
             id,
             epoch,
             log,
             gone: AtomicBool::new(false),
-            total_bytes,
+            totals: PartitionTotals::new(memory),
+            share_groups: Mutex::default(),
             revision: AtomicU64::new(0),
             handles: Mutex::new(None),
             tombstones_are_due: AtomicBool::new(false),
@@ -86,29 +90,35 @@ impl OffsetsPartition {
     pub(crate) fn restore_groups<'a>(
         &self,
         rules: Rules,
-        mut offsets: BTreeMap<String, Offsets>,
+        mut offsets: HashMap<String, Offsets>,
         groups: impl Iterator<Item = (&'a String, &'a Arc<Group>)>,
         image: &Arc<Image>,
         now: Millis,
     ) -> Vec<Arc<GroupHandle>> {
-        let mut handles = GroupHandles::new();
-        for (name, state) in groups {
-            self.note_revision(state.revision);
-            let machine = Machine::restore(name, rules, state, image, now);
-            let handle = GroupHandle::new(
-                name.clone(),
-                machine,
-                offsets.remove(name).unwrap_or_default(),
-                self.total_bytes.clone(),
-            );
-            handle.lock().revisions = Revisions::at(state.revision);
-            handle.lock().unheard_statics = UnheardStatics::of(state);
-            handles.insert(name.clone(), Arc::new(handle));
+        let mut handles = Vec::new();
+        let mut add = |name: String, mut machine: Machine, offsets: Offsets| {
+            machine.sleep_if_idle();
+            let is_share = machine.is_share();
+            let handle = Arc::new(GroupHandle::new(name.clone(), machine, offsets, self.totals.clone()));
+            if is_share {
+                self.note_share_group(&handle);
+            }
+            handles.push((name, handle.clone()));
+            handle
+        };
+        for (name, stored) in groups {
+            self.note_revision(stored.revision);
+            let machine = Machine::restore(name, rules, stored, image, now);
+            let handle = add(name.clone(), machine, offsets.remove(name).unwrap_or_default());
+            let mut state = handle.lock();
+            state.revisions = Revisions::at(stored.revision);
+            state.unheard_statics = UnheardStatics::of(stored);
         }
         for (name, offsets) in offsets {
             let machine = Machine::of_offsets(&name, rules, &offsets, image, now);
-            handles.insert(name.clone(), Arc::new(GroupHandle::new(name, machine, offsets, self.total_bytes.clone())));
+            add(name, machine, offsets);
         }
+        let handles = GroupHandles::from_iter(handles);
         let all = handles.values().cloned().collect();
         *self.handles.lock() = Some(handles);
         all
@@ -137,14 +147,16 @@ impl OffsetsPartition {
         if let Some(handle) = handles.get(group) {
             return Ok(handle.clone());
         }
-        if refuses(&limits::GROUPS, group, "a place in its offsets partition", handles.len() + 1, rules.limits.groups) {
+        // Unused groups give way. Until they are removed, they may double the number.
+        let used = handles.len().saturating_sub(self.totals.unused_groups().min(rules.limits.groups));
+        if refuses(&limits::GROUPS, group, "a place in its offsets partition", used + 1, rules.limits.groups) {
             return Err(GroupError::NotAvailable);
         }
         let handle = Arc::new(GroupHandle::new(
             group.to_string(),
             Machine::new(rules, now),
             Offsets::default(),
-            self.total_bytes.clone(),
+            self.totals.clone(),
         ));
         handles.insert(group.to_string(), handle.clone());
         Ok(handle)
@@ -156,6 +168,7 @@ impl OffsetsPartition {
             && handles.get(&handle.group).is_some_and(|current| Arc::ptr_eq(current, handle))
         {
             handles.remove(&handle.group);
+            self.share_groups.lock().remove(&handle.group);
         }
     }
 
@@ -164,11 +177,28 @@ impl OffsetsPartition {
         Some(self.handles.lock().as_ref()?.values().cloned().collect())
     }
 
+    pub(crate) fn group_count(&self) -> usize {
+        self.handles.lock().as_ref().map_or(0, BTreeMap::len)
+    }
+
+    pub(crate) fn note_share_group(&self, handle: &Arc<GroupHandle>) {
+        self.share_groups.lock().insert(handle.group.clone(), handle.clone());
+    }
+
+    pub(crate) fn share_groups(&self) -> Vec<Arc<GroupHandle>> {
+        self.share_groups.lock().values().cloned().collect()
+    }
+
     /// Ends all groups and sends the clients of parked requests to the new coordinator.
     pub(crate) fn end_groups(&self) {
         let handles = self.handles.lock().take().unwrap_or_default();
-        for handle in handles.values() {
+        self.share_groups.lock().clear();
+        for handle in handles.into_values() {
             let mut state = handle.lock();
+            // A dormant group is ended when it is woken.
+            if state.machine.is_dormant() {
+                continue;
+            }
             let effects = state.machine.end(GroupError::NotCoordinator);
             state.perform(effects);
         }

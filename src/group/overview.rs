@@ -3,16 +3,17 @@
 use super::coordinator::Coordinator;
 use super::counts::Gauges;
 use super::error::GroupError;
+use super::handle::GroupHandle;
 use super::lag::Lags;
 use super::lag_watch::group_positions;
 use super::log_ends::{self, LogEnds, Question};
+use super::machine::Machine;
 use super::offsets::requests::Committed;
 use super::{classic, consumer};
 use highwater_ids::*;
 use highwater_telemetry::limits;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The groups that this broker coordinates; incomplete while a partition is loading.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,6 +69,27 @@ impl Coordinator {
         listing
     }
 
+    /// Estimates the memory that a response with [`Coordinator::list`] takes while it is built and encoded.
+    pub fn listing_bytes(&self) -> usize {
+        self.runtime.memory.groups.held() / 2
+    }
+
+    /// Estimates the same for the description of a group.
+    pub fn description_bytes(&self, group: &str) -> usize {
+        self.known(group).map_or(0, |handle| 2 * handle.lock().machine.heap_bytes())
+    }
+
+    /// Estimates the same for all offsets of a group.
+    pub fn offsets_bytes(&self, group: &str) -> usize {
+        let Some(handle) = self.known(group) else { return 0 };
+        let state = handle.lock();
+        3 * (state.offsets.visible_bytes() + state.offsets.shares.heap_bytes())
+    }
+
+    fn known(&self, group: &str) -> Option<Arc<GroupHandle>> {
+        self.runtime.partition_of(group).ok()?.group(group).ok()?
+    }
+
     /// Whether this broker is still loading some of its groups.
     pub fn is_loading(&self) -> bool {
         self.runtime.partitions().iter().any(|partition| partition.group("").is_err())
@@ -76,15 +98,14 @@ impl Coordinator {
     /// Describes a group of the classic protocol; other groups are not found.
     pub fn describe(&self, group: &str) -> Result<classic::Description, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let description = handle.lock().machine.describe().ok_or(GroupError::GroupNotFound)?;
+        let description = self.runtime.inspect(&handle, Machine::describe).ok_or(GroupError::GroupNotFound)?;
         if description.phase == classic::Phase::Dead { Err(GroupError::GroupNotFound) } else { Ok(description) }
     }
 
     /// Describes a group of the consumer protocol; other groups are not found.
     pub fn describe_consumer(&self, group: &str) -> Result<consumer::Description, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let state = handle.lock();
-        state.machine.describe_consumer().ok_or(GroupError::GroupNotFound)
+        self.runtime.inspect(&handle, Machine::describe_consumer).ok_or(GroupError::GroupNotFound)
     }
 
     /// Describes a group. Fails with [`GroupError::GroupNotFound`], and if another broker coordinates the group or this
@@ -109,16 +130,15 @@ impl Coordinator {
     #[cfg(test)]
     pub(crate) fn history(&self, group: &str) -> Vec<highwater_metadata::group_change::Rebalance> {
         let image = self.runtime.image();
-        image.groups.groups.get(group).map(|group| group.history.iter().cloned().collect()).unwrap_or_default()
+        image.groups.groups.get(group).map(|group| group.history.to_vec()).unwrap_or_default()
     }
 
     /// Collects the gauges for metrics, and reports the fill levels of limits. Visits every member.
     pub fn gauges(&self) -> Gauges {
         let runtime = &self.runtime;
-        let mut gauges =
-            Gauges { bytes: runtime.total_bytes.load(Ordering::Relaxed) as u64, ..runtime.counts.gauges() };
+        let mut gauges = Gauges { bytes: runtime.memory.member_bytes() as u64, ..runtime.counts.gauges() };
         let max = &runtime.settings.rules.limits;
-        limits::GROUP_MEMORY_BYTES.note_usage(runtime.total_bytes.load(Ordering::Relaxed), max.memory_bytes);
+        limits::GROUP_MEMORY_BYTES.note_usage(runtime.memory.member_bytes(), max.memory_bytes);
         let partitions = runtime.partitions().into_iter().filter_map(|partition| partition.groups());
         for handle in partitions.inspect(|groups| limits::GROUPS.note_usage(groups.len(), max.groups)).flatten() {
             let state = handle.lock();

@@ -3,7 +3,6 @@
 use super::coordinator::Coordinator;
 use super::error::GroupError;
 use super::handle::{GroupHandle, GroupState, Proposal};
-use super::machine::Machine;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
 use super::share::requests::WaitingLetters;
@@ -50,7 +49,7 @@ impl GroupRuntime {
         state: &mut GroupState,
         letters: WaitingLetters,
     ) -> Result<Replicated, GroupError> {
-        if let Machine::Share(_) = state.machine {
+        if state.machine.is_share() {
             let deletions = state.offsets.shares.deletions(|_| true);
             self.check_letters(&handle.group, &state.offsets.shares, &deletions, letters)?;
             return self.append_share_states(partition, &handle.group, state, deletions);

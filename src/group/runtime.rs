@@ -2,13 +2,14 @@
 //! keeps the group's deadline.
 //!
 //! Other files add methods to [`GroupRuntime`]: `leadership.rs`, `removal.rs`, `topic.rs`, `topic_changes.rs`,
-//! `offsets/writes.rs`, `offsets/publisher.rs` and `offsets/tombstones.rs`.
+//! `admission.rs`, `offsets/expirer.rs`, `offsets/writes.rs`, `offsets/publisher.rs` and `offsets/tombstones.rs`.
 
 use super::counts::GroupCounters;
 use super::effect::Effect;
 use super::error::GroupError;
-use super::handle::{GroupHandle, GroupState, TotalBytes};
+use super::handle::{GroupHandle, GroupState};
 use super::machine::Machine;
+use super::memory::GroupMemory;
 use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
@@ -21,6 +22,7 @@ use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
 use highwater_metadata::internal_topic::TopicCreator;
+use highwater_platform::clock;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -43,15 +45,15 @@ pub(crate) struct GroupRuntime {
     /// By partition number. Bound: the partitions of the offsets topic.
     pub(super) partitions: RwLock<BTreeMap<i32, Arc<OffsetsPartition>>>,
     pub timers: Arc<Timers>,
-    /// Shared names of groups and topics that have offsets.
+    /// Shared names of the topics that have offsets.
     pub names: Arc<Names>,
-    /// Bytes that all groups take. Bound: `highwater.group.memory.max.bytes`.
-    pub total_bytes: TotalBytes,
+    pub memory: Arc<GroupMemory>,
     pub counts: GroupCounters,
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
     pub(super) topic_creator: TopicCreator,
     pub(super) wake_publisher: Arc<Notify>,
+    pub(super) wake_sweeper: Arc<Notify>,
     weak_self: Weak<GroupRuntime>,
 }
 
@@ -66,6 +68,7 @@ impl GroupRuntime {
     ) -> Arc<GroupRuntime> {
         let runtime = Arc::new_cyclic(|weak_self: &Weak<GroupRuntime>| GroupRuntime {
             broker,
+            memory: GroupMemory::new(&settings.pools, broker),
             settings,
             image,
             topic_creator: TopicCreator::new(controller.clone()),
@@ -74,7 +77,7 @@ impl GroupRuntime {
             partitions: RwLock::default(),
             timers: Timers::new(),
             names: Arc::default(),
-            total_bytes: TotalBytes::default(),
+            wake_sweeper: Arc::default(),
             counts: GroupCounters::default(),
             commits,
             wake_publisher: Arc::default(),
@@ -138,6 +141,13 @@ impl GroupRuntime {
     ) -> T {
         let now = self.timers.now();
         let mut state = handle.lock();
+        if let Some(mut machine) = self.woken(handle, &state, now) {
+            if partition.is_gone() {
+                machine.end(GroupError::NotCoordinator);
+            }
+            state.machine = machine;
+        }
+        let had_members = state.machine.member_count() > 0;
         state.machine.use_image(|| self.image());
         let (value, mut effects) = act(&mut state, now);
         effects.extend(state.machine.downgrade(now));
@@ -147,6 +157,10 @@ impl GroupRuntime {
             let effects = state.machine.end(GroupError::NotAvailable);
             state.perform(effects);
         }
+        if had_members && state.machine.member_count() == 0 {
+            state.used_ms = clock::wall_ms();
+        }
+        state.sleep_if_idle();
         self.reschedule(partition, handle, &mut state);
         drop(state);
         if follow_up.starts_commit {
@@ -156,6 +170,16 @@ impl GroupRuntime {
             self.tokio.spawn(self.to_arc().remove_unused(partition.clone(), handle.clone()));
         }
         value
+    }
+
+    /// Reads a group's state machine, which is woken for the moment if need be.
+    pub(crate) fn inspect<T>(&self, handle: &GroupHandle, read: impl FnOnce(&Machine) -> T) -> T {
+        let state = handle.lock();
+        read(self.woken(handle, &state, self.timers.now()).as_ref().unwrap_or(&state.machine))
+    }
+
+    fn woken(&self, handle: &GroupHandle, state: &GroupState, now: Millis) -> Option<Machine> {
+        state.machine.woken(&handle.group, &self.settings.rules, || self.image(), now)
     }
 
     /// Tells the timers the group's next deadline, unless they hold an earlier one.
@@ -208,6 +232,9 @@ impl GroupRuntime {
                 Some(stored) => Machine::restore(&handle.group, rules, stored, &image, now),
                 None => Machine::of_offsets(&handle.group, rules, &state.offsets, &image, now),
             };
+            if machine.is_share() {
+                partition.note_share_group(handle);
+            }
             state.restart(machine, revision);
             state.unheard_statics = stored.map(|stored| UnheardStatics::of(stored)).unwrap_or_default();
             effects.extend(state.machine.topics_changed(now));

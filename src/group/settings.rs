@@ -2,6 +2,8 @@
 
 use super::assignment_pace::AssignmentIntervals;
 use super::limits::Limits;
+use super::memory::GroupPools;
+use highwater_budget::{Share, pool};
 use highwater_config::bounded::MemberSessions;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::streams::StreamsDefaults;
@@ -46,9 +48,14 @@ pub(crate) const COMMIT_RETRY_MS: u64 = 500;
 
 /// Records whose timestamps are looked up in each round of the lag measurement.
 pub(crate) const LAG_TIMES_MAX: usize = 2_000;
-/// Expired offsets that one pass deletes, of all groups and of one group. The next pass deletes the rest.
-pub(crate) const EXPIRED_PER_PASS_MAX: usize = 50_000;
-pub(crate) const EXPIRED_PER_GROUP_MAX: usize = 5_000;
+/// Offsets and groups that one step of the expiry deletes.
+pub(crate) const EXPIRED_OFFSETS_PER_STEP_MAX: usize = 5_000;
+pub(crate) const EXPIRED_GROUPS_PER_STEP_MAX: usize = 500;
+
+/// The heap of a state machine with its timer and the first nodes of its maps.
+pub(crate) const AWAKE_GROUP_BYTES: usize = 3_840;
+/// The heap of a member without its subscription and assignment.
+pub(crate) const MEMBER_BYTES: usize = 640;
 
 /// The part of the configuration that the state machines need. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +112,9 @@ impl ConsumerRules {
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub rules: Rules,
+    pub pools: GroupPools,
+    /// `highwater.group.lag.offsets.max` is set, and applies whatever memory the node has.
+    pub is_lag_limit_set: bool,
     /// Length of one offset's metadata, counted as Kafka does: in UTF-16 units.
     pub metadata_units_max: usize,
     /// How long an offset commit waits for the high watermark.
@@ -138,6 +148,12 @@ impl Settings {
                 assignment_intervals: AssignmentIntervals::of(config, broker),
                 streams: StreamsDefaults::of(config),
             },
+            pools: GroupPools {
+                groups: pool(Share::Groups).clone(),
+                offsets: pool(Share::Offsets).clone(),
+                queues: pool(Share::Queues).clone(),
+            },
+            is_lag_limit_set: config.explicit(coordinator::LAG_OFFSETS_MAX).is_some(),
             metadata_units_max: config.get(coordinator::OFFSET_METADATA_MAX_BYTES),
             commit_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
             assignment_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),

@@ -7,6 +7,7 @@ use super::handle::AnswerSender;
 use super::machine::Machine;
 use super::streams::Description;
 use super::streams::requests::{Heartbeat, HeartbeatResponse};
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::group_change::GroupFeature;
 use highwater_metadata::levels::Feature;
 use highwater_wire::streams::topology_description::TopologyDescription;
@@ -23,14 +24,16 @@ impl Coordinator {
             runtime.require(Feature::StaticStreamsMembers)?;
         }
         let joins = beat.epoch == JOIN;
-        self.check_memory(&beat.group, beat.member_bytes() + beat.topology_bytes(), joins)?;
+        let bytes = beat.member_bytes() + beat.topology_bytes();
+        self.check_memory(&beat.group, bytes, joins)?;
+        runtime.admit_member(&beat.group, (&beat.member, None), bytes, joins)?;
         let handle = if joins {
             // Enabling makes release 0.4 refuse older brokers, so a join that is refused must not do it.
             if let Some(known) = partition.group(&beat.group)? {
                 known.lock().machine.check_streams_join()?;
             }
             runtime.enable(GroupFeature::Streams).await?;
-            partition.group_or_new(&beat.group, rules, runtime.timers.now())?
+            runtime.group_or_new(&partition, &beat.group, &runtime.memory.offsets)?
         } else {
             partition.group(&beat.group)?.ok_or(GroupError::UnknownMember)?
         };
@@ -60,7 +63,8 @@ impl Coordinator {
             let Machine::Streams(streams) = &mut state.machine else {
                 return (Err(GroupError::GroupNotFound), Vec::new());
             };
-            let check_memory = |bytes| self.check_memory(group, bytes, true);
+            let check_memory =
+                |bytes| self.check_memory(group, bytes, true).and_then(|()| self.runtime.admit(bytes, Claim::New));
             (streams.take_description(member, topology_epoch, description, check_memory), Vec::new())
         })
     }
@@ -68,7 +72,6 @@ impl Coordinator {
     /// Describes a streams group; other groups are not found.
     pub fn describe_streams(&self, group: &str) -> Result<Description, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let state = handle.lock();
-        state.machine.describe_streams().ok_or(GroupError::GroupNotFound)
+        self.runtime.inspect(&handle, Machine::describe_streams).ok_or(GroupError::GroupNotFound)
     }
 }

@@ -104,7 +104,7 @@ pub(crate) fn record(error: &RecordError) -> Code {
 pub(crate) fn group(error: &GroupError) -> i16 {
     let code = match error {
         GroupError::NotCoordinator => Code::NotCoordinator,
-        GroupError::Loading => Code::CoordinatorLoadInProgress,
+        GroupError::Loading | GroupError::Shortage(_) => Code::CoordinatorLoadInProgress,
         GroupError::NotAvailable => Code::CoordinatorNotAvailable,
         GroupError::UnknownMember => Code::UnknownMemberId,
         GroupError::MemberIdRequired(_) => Code::MemberIdRequired,

@@ -156,9 +156,7 @@ impl GroupHeader {
     pub fn protocol_type(&self) -> &str {
         match self {
             GroupHeader::Classic { protocol_type, .. } => protocol_type,
-            GroupHeader::Consumer { .. } => "consumer",
-            GroupHeader::Share { .. } => "share",
-            GroupHeader::Streams { .. } => "streams",
+            _ => self.type_name(),
         }
     }
 
@@ -168,8 +166,13 @@ impl GroupHeader {
     }
 
     /// Kafka's name of the group's type.
-    pub fn type_name(&self) -> &str {
-        if matches!(self, GroupHeader::Classic { .. }) { "classic" } else { self.protocol_type() }
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            GroupHeader::Classic { .. } => "classic",
+            GroupHeader::Consumer { .. } => "consumer",
+            GroupHeader::Share { .. } => "share",
+            GroupHeader::Streams { .. } => "streams",
+        }
     }
 }
 

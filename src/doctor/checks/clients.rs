@@ -83,7 +83,7 @@ fn waits_by_design(facts: &Facts, stalled: &StalledGroup) -> bool {
 /// A group that starts or stops rebalances for each member, so only one that keeps about its size counts.
 fn is_restless(group: &Group, now_ms: i64) -> bool {
     let oldest = group.history.len().checked_sub(RESTLESS_REBALANCES).and_then(|place| group.history.get(place));
-    oldest.zip(group.history.back()).is_some_and(|(oldest, newest)| {
+    oldest.zip(group.history.last()).is_some_and(|(oldest, newest)| {
         now_ms.saturating_sub(oldest.at_ms) <= RESTLESS_WITHIN_MS
             && now_ms.saturating_sub(newest.at_ms) <= CALM_AFTER_MS
             && oldest.members.abs_diff(newest.members) <= 2

@@ -12,18 +12,13 @@ use std::collections::BTreeMap;
 impl Group {
     /// Starts a commit of the group's state. [`Group::committed`] handles its outcome.
     pub(super) fn commit(&mut self, kind: CommitKind) {
-        let header = GroupHeader::Classic {
-            protocol_type: self.protocol_type.clone(),
-            protocol: self.protocol.clone(),
-            generation: self.generation,
-            leader: self.leader.clone(),
-            is_whole: true,
-        };
+        let header = self.header();
         let assignments = match &kind {
             CommitKind::Assignment(assignments) => Some(assignments),
             CommitKind::Replacements(_) | CommitKind::Emptied => None,
         };
         if let Some(assignments) = assignments {
+            self.assigned_bytes = self.assigned_bytes.max(assignments.values().map(Bytes::len).sum());
             self.mark_reassigned(assignments);
         }
         let rebalance = match &kind {
@@ -46,9 +41,19 @@ impl Group {
         self.effects.push(Effect::Commit { attempt, write });
     }
 
+    pub(super) fn header(&self) -> GroupHeader {
+        GroupHeader::Classic {
+            protocol_type: self.protocol_type.clone(),
+            protocol: self.protocol.clone(),
+            generation: self.generation,
+            leader: self.leader.clone(),
+            is_whole: true,
+        }
+    }
+
     /// Marks each member as changed if its assignment differs from the given one.
     fn mark_reassigned(&mut self, assignments: &BTreeMap<String, Bytes>) {
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             if assignments.get(id).map_or(&[][..], |given| given) != member.assignment {
                 self.draft.mark_changed(id);
             }

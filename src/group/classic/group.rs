@@ -8,6 +8,7 @@ use crate::effect::{Attempt, Effect, Ticket};
 use crate::error::GroupError;
 use crate::limits::MemberPeaks;
 use crate::settings::Rules;
+use crate::small_map::SmallMap;
 use crate::supporters::Supporters;
 use crate::timers::Millis;
 use bytes::Bytes;
@@ -100,7 +101,7 @@ pub(crate) struct Group {
     pub(super) protocol_type: String,
     pub(super) protocol: Option<String>,
     pub(super) leader: Option<String>,
-    pub(super) members: BTreeMap<String, Member>,
+    pub(super) members: SmallMap<String, Member>,
     /// The member ids of static members, by instance id.
     pub(super) statics: BTreeMap<String, String>,
     /// Member ids that were given out with MEMBER_ID_REQUIRED and not used yet, with the time when each expires.
@@ -131,6 +132,8 @@ pub(crate) struct Group {
     pub(super) supporters: Supporters,
     /// The size in bytes of all members, without their assignments, and of pending ids.
     pub(super) bytes: usize,
+    /// The size of the last assignment. While another one is being committed, the larger of the two.
+    pub(super) assigned_bytes: usize,
     pub(super) earliest_deadline: Option<Millis>,
     pub(super) effects: Vec<Effect>,
 }
@@ -145,7 +148,7 @@ impl Group {
             protocol_type: String::new(),
             protocol: None,
             leader: None,
-            members: BTreeMap::new(),
+            members: SmallMap::default(),
             statics: BTreeMap::new(),
             pending: BTreeMap::new(),
             barrier: None,
@@ -162,6 +165,7 @@ impl Group {
             joining: 0,
             supporters: Supporters::default(),
             bytes: 0,
+            assigned_bytes: 0,
             earliest_deadline: None,
             effects: Vec::new(),
         }
@@ -192,7 +196,7 @@ impl Group {
     pub(crate) fn note_usage(&self) {
         let mut peaks = MemberPeaks { name_bytes: self.protocol_type.len(), ..MemberPeaks::default() };
         let mut bytes = self.bytes;
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             let names = member.protocols.iter().map(|(name, _)| name);
             peaks.add(member.bytes(id, &self.draft) + member.assignment.len(), id, names);
             bytes += member.assignment.len();

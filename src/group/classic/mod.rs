@@ -24,6 +24,7 @@ mod heartbeat;
 mod join;
 mod leave;
 mod member;
+mod memory;
 mod offset_access;
 #[cfg(test)]
 mod properties;

@@ -31,6 +31,7 @@ impl Group {
             }
             group.insert(id.clone(), Member::restore(member, now));
         }
+        group.count_assignments();
         group.draft.forget_changes();
         // A torn change of the protocol left these members behind. The next write removes them.
         consumer_members.into_iter().for_each(|id| group.draft.mark_changed(id));

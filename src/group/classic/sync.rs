@@ -101,9 +101,10 @@ impl Group {
             "an assignment is committed only while the group completes a rebalance"
         );
         self.phase = Phase::Stable;
-        for (id, member) in &mut self.members {
+        for (id, member) in self.members.iter_mut() {
             member.assignment = assignments.get(id).cloned().unwrap_or_default();
         }
+        self.count_assignments();
         self.answer_syncs(Ok, now);
     }
 

@@ -21,7 +21,7 @@ impl Group {
         }
         let syncs_late = self.sync_deadline.take_if(|deadline| *deadline <= now).is_some();
         let mut reasons = Vec::new();
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             let Some(deadline) = member.expires_at() else { continue };
             if deadline <= now {
                 reasons.push(RebalanceReason::MemberTimedOut(id.clone()));

@@ -82,7 +82,7 @@ impl Group {
     pub(crate) fn note_usage(&self) {
         let pattern_bytes = self.patterns.keys().map(String::len).max().unwrap_or(0);
         let mut peaks = MemberPeaks { pattern_bytes, ..MemberPeaks::default() };
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             let protocols = member.stored.classic.as_ref().map_or(&[][..], |classic| &classic.protocols);
             peaks.add(stored_bytes(id, &member.stored, &self.draft), id, protocols.iter().map(|(name, _)| name));
         }

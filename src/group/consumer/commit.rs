@@ -15,13 +15,7 @@ const RETRY_MS: Millis = 500;
 impl Group {
     /// Starts a commit of the group's state. [`Group::committed`] handles its outcome.
     pub(super) fn write(&mut self) {
-        let header = GroupHeader::Consumer {
-            epoch: self.epoch,
-            assignment_epoch: self.assignment_epoch,
-            topics_hash: self.pace.hash_to_store(self.partition_counts.hash()),
-            assignor: self.assignor.name().to_string(),
-            is_whole: true,
-        };
+        let header = self.header();
         let members = &self.members;
         let stored = |id: &str| members.get(id).map(|member| GroupMember::Consumer(member.stored.clone()));
         let (attempt, write) = self.draft.write(header, self.rebalance.clone(), stored);
@@ -30,6 +24,16 @@ impl Group {
         self.retry_at = None;
         self.writing = Some(attempt);
         self.effects.push(Effect::Commit { attempt, write });
+    }
+
+    pub(super) fn header(&self) -> GroupHeader {
+        GroupHeader::Consumer {
+            epoch: self.epoch,
+            assignment_epoch: self.assignment_epoch,
+            topics_hash: self.pace.hash_to_store(self.partition_counts.hash()),
+            assignor: self.assignor.name().to_string(),
+            is_whole: true,
+        }
     }
 
     /// Handles the outcome of a write, and answers the members whose changes it held.

@@ -154,7 +154,7 @@ impl Group {
         let told = self.members.values().map(|member| member.stored.member_epoch).filter(|epoch| *epoch > 0).max();
         let epoch = told.unwrap_or(self.epoch);
         let members = std::mem::take(&mut self.members);
-        let members = members.into_iter().map(|(id, member)| {
+        let members = members.into_entries().map(|(id, member)| {
             let classic = member.stored.classic.clone().unwrap_or_default();
             let first = classic.protocols.first().map(|(_, blob)| self.draft.bytes(*blob)).unwrap_or_default();
             (id, to_classic_member(member.stored, classic, &first, &self.image))

@@ -10,6 +10,7 @@ use crate::draft::Draft;
 use crate::effect::{Attempt, Effect, Ticket};
 use crate::error::GroupError;
 use crate::settings::Rules;
+use crate::small_map::SmallMap;
 use crate::supporters::Supporters;
 use crate::timers::Millis;
 use highwater_ids::TopicId;
@@ -36,7 +37,7 @@ pub(crate) struct Group {
     pub(super) assignor: Assignor,
     /// The subscribed topics and their numbers of partitions when the targets were computed.
     pub(super) partition_counts: PartitionCounts,
-    pub(super) members: BTreeMap<String, Member>,
+    pub(super) members: SmallMap<String, Member>,
     pub(super) statics: BTreeMap<String, String>,
     pub(super) owners: BTreeMap<(TopicId, i32), Owner>,
     /// The topics that match each pattern that members subscribe to.
@@ -76,7 +77,7 @@ pub(crate) struct Group {
 /// (KIP-1251).
 #[derive(Clone, Debug)]
 pub(super) struct Owner {
-    pub member: String,
+    pub member: Arc<str>,
     /// The member's epoch in which it was assigned the partition.
     pub since: i32,
 }
@@ -93,7 +94,7 @@ impl Group {
             assignment_epoch: epoch,
             assignor: Assignor::default(),
             partition_counts: PartitionCounts::default(),
-            members: BTreeMap::new(),
+            members: SmallMap::default(),
             statics: BTreeMap::new(),
             owners: BTreeMap::new(),
             patterns: BTreeMap::new(),

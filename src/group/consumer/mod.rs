@@ -24,6 +24,7 @@ mod golden;
 mod group;
 mod heartbeat;
 mod member;
+mod memory;
 mod offset_access;
 mod ownership;
 mod rebalance;

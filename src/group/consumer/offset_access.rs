@@ -32,7 +32,7 @@ impl Group {
         let known = self.members.get(member).ok_or(GroupError::UnknownMember)?;
         let has_since = |(topic, partition): (&str, i32)| {
             let owner = self.image.topic_ids.get(topic).and_then(|topic| self.owners.get(&(*topic, partition)));
-            owner.is_some_and(|owner| owner.member == member && owner.since <= epoch)
+            owner.is_some_and(|owner| *owner.member == *member && owner.since <= epoch)
         };
         let current = known.stored.member_epoch;
         if epoch == current || epoch < current && partitions.all(has_since) { Ok(()) } else { Err(other_epoch(known)) }

@@ -3,6 +3,7 @@
 use super::group::{Group, Owner};
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::MemberState;
+use std::sync::Arc;
 
 impl Group {
     /// Notes that the member holds its partitions from its present epoch on.
@@ -14,8 +15,9 @@ impl Group {
 
     pub(super) fn own_since(&mut self, id: &str, since: i32) {
         let Some(member) = self.members.get(id) else { return };
+        let id: Arc<str> = id.into();
         for partition in member.held() {
-            self.owners.insert(partition, Owner { member: id.to_string(), since });
+            self.owners.insert(partition, Owner { member: id.clone(), since });
         }
     }
 
@@ -36,7 +38,7 @@ impl Group {
         let mut had = Vec::new();
         let Some(member) = self.members.get(id) else { return had };
         for partition in member.held() {
-            if self.owners.get(&partition).is_some_and(|owner| owner.member == id)
+            if self.owners.get(&partition).is_some_and(|owner| *owner.member == *id)
                 && let Some(owner) = self.owners.remove(&partition)
                 && member.is_assigned(partition)
             {

@@ -102,7 +102,7 @@ impl Group {
     pub(super) fn reconcile(&mut self, id: &str, now: Millis) {
         let Some(member) = self.members.get(id) else { return };
         let owned = member.parked.as_ref().and_then(|parked| parked.owned.as_ref());
-        let is_free = |topic, partition| self.owners.get(&(topic, partition)).is_none_or(|owner| owner.member == id);
+        let is_free = |topic, partition| self.owners.get(&(topic, partition)).is_none_or(|owner| *owner.member == *id);
         let Some(step) = reconcile::next(&member.stored, self.assignment_epoch, owned, is_free) else { return };
         let stored = &member.stored;
         let is_same = (step.epoch, step.state) == (stored.member_epoch, stored.state)
@@ -133,7 +133,7 @@ impl Group {
         }
         self.own(id);
         for (partition, since) in had {
-            if let Some(owner) = self.owners.get_mut(&partition).filter(|owner| owner.member == id) {
+            if let Some(owner) = self.owners.get_mut(&partition).filter(|owner| *owner.member == *id) {
                 owner.since = since;
             }
         }

@@ -103,7 +103,7 @@ impl Group {
     fn resolve_double_claims(&mut self) {
         let mut claims: BTreeMap<(TopicId, i32), (i32, String)> = BTreeMap::new();
         let mut wrong: BTreeMap<String, BTreeSet<(TopicId, i32)>> = BTreeMap::new();
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             for partition in member.held() {
                 let claim = (member.stored.member_epoch, id.clone());
                 let later = match claims.get_mut(&partition) {

@@ -3,6 +3,7 @@
 use super::member::Member;
 use super::visibility::VisibilityKey;
 use crate::assignor::{Assignor, Subscriber, TopicShape, Topics, assign};
+use crate::small_map::SmallMap;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::{ConsumerMember, TopicPartitions};
 use highwater_metadata::image::Image;
@@ -51,7 +52,7 @@ pub(super) fn preferred_assignor<'a>(members: impl Iterator<Item = &'a ConsumerM
 
 /// Returns the subscribed topics that exist, with their present numbers of partitions.
 pub(super) fn partition_counts(
-    members: &BTreeMap<String, Member>,
+    members: &SmallMap<String, Member>,
     patterns: &Patterns,
     image: &Image,
 ) -> PartitionCounts {
@@ -66,7 +67,7 @@ struct Subscriptions<'a>(BTreeMap<Subscription<'a>, BTreeSet<TopicId>>);
 type Subscription<'a> = (&'a [String], Option<(&'a str, VisibilityKey<'a>)>);
 
 impl<'a> Subscriptions<'a> {
-    fn of(members: &'a BTreeMap<String, Member>, patterns: &Patterns, image: &Image) -> Subscriptions<'a> {
+    fn of(members: &'a SmallMap<String, Member>, patterns: &Patterns, image: &Image) -> Subscriptions<'a> {
         let mut subscriptions = Subscriptions(BTreeMap::new());
         for member in members.values() {
             subscriptions.0.entry(subscription_of(member)).or_insert_with_key(|(names, regex)| {
@@ -91,7 +92,7 @@ fn subscription_of(Member { stored, visibility, .. }: &Member) -> Subscription<'
 }
 
 pub(super) fn compute(
-    members: &BTreeMap<String, Member>,
+    members: &SmallMap<String, Member>,
     assignor: Assignor,
     patterns: &Patterns,
     image: &Image,

@@ -81,7 +81,7 @@ impl Group {
 
     fn expire(&mut self, now: Millis) {
         let mut gone = Vec::new();
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             if member.parked.is_none() && member.session_deadline <= now {
                 gone.push((id.clone(), RebalanceReason::MemberTimedOut(id.clone())));
             } else if member.unmet_rebalance_deadline().is_some_and(|deadline| deadline <= now) {

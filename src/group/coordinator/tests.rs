@@ -3,6 +3,7 @@
 mod deletion;
 mod features;
 mod members;
+mod memory;
 mod offsets;
 mod share_states;
 mod stage;

@@ -1,6 +1,6 @@
 //! Lets members join a group, and converts the group if their protocol is not the group's.
 
-use super::{Machine, NOT_FOR_CONSUMERS};
+use super::{Machine, NOT_FOR_CONSUMERS, not_woken};
 use crate::classic::requests::Join;
 use crate::consumer::requests::{Heartbeat, JOIN};
 use crate::effect::{Effect, Ticket};
@@ -27,10 +27,11 @@ impl Machine {
             Machine::Consumer(group) => return group.heartbeat(ticket, beat, now),
             Machine::Share(_) => return vec![Effect::HeartbeatAnswered(ticket, Err(NOT_FOR_CONSUMERS))],
             Machine::Streams(group) => return vec![Effect::HeartbeatAnswered(ticket, Err(group.refusal_of_others()))],
+            Machine::Dormant(_) => not_woken(),
         };
         match converted_to_consumer(former, ticket, name, beat, image, now) {
             Ok((group, more)) => {
-                *self = Machine::Consumer(group);
+                *self = Machine::Consumer(Box::new(group));
                 effects.extend(more);
             }
             Err(error) => effects.push(Effect::HeartbeatAnswered(ticket, Err(error))),
@@ -67,7 +68,7 @@ impl Machine {
             Ok(more) => effects.extend(more),
             Err(error) => return refused(error),
         }
-        *self = Machine::Streams(group);
+        *self = Machine::Streams(Box::new(group));
         effects
     }
 
@@ -80,7 +81,7 @@ impl Machine {
         let (handover, mut effects) = group.clone().hand_over();
         let (group, told) = classic::Group::take_over(*group.rules(), handover, now);
         effects.extend(told);
-        *self = Machine::Classic(group);
+        *self = Machine::Classic(Box::new(group));
         effects
     }
 
@@ -96,11 +97,11 @@ impl Machine {
     fn become_classic(&mut self, now: Millis) -> Vec<Effect> {
         let Machine::Consumer(group) = self else { return Vec::new() };
         let rules = *group.rules();
-        let group = std::mem::replace(group, consumer::Group::new("", rules, 0, now));
+        let group = std::mem::replace(&mut **group, consumer::Group::new("", rules, 0, now));
         let (handover, mut effects) = group.hand_over();
         let (group, told) = classic::Group::take_over(rules, handover, now);
         effects.extend(told);
-        *self = Machine::Classic(group);
+        *self = Machine::Classic(Box::new(group));
         effects
     }
 
@@ -121,6 +122,7 @@ impl Machine {
             Machine::Consumer(group) => group.join(ticket, join, fresh_id, now),
             Machine::Share(_) => vec![Effect::Joined(ticket, Err(GroupError::InconsistentProtocol))],
             Machine::Streams(group) => vec![Effect::Joined(ticket, Err(group.refusal_of_classic_join()))],
+            Machine::Dormant(_) => not_woken(),
         });
         effects
     }

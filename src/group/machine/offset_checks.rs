@@ -1,6 +1,6 @@
 //! Decides who may fetch and commit the offsets of a group.
 
-use super::{Machine, NOT_FOR_CONSUMERS};
+use super::{Machine, NOT_FOR_CONSUMERS, not_woken};
 use crate::error::GroupError;
 use crate::offsets::requests::OffsetCommit;
 use crate::timers::Millis;
@@ -13,6 +13,7 @@ impl Machine {
             Machine::Classic(_) | Machine::Share(_) => Ok(()),
             Machine::Consumer(group) => group.check_offset_fetch(member, epoch),
             Machine::Streams(group) => group.check_offset_fetch(member, epoch),
+            Machine::Dormant(_) => not_woken(),
         }
     }
 
@@ -23,6 +24,7 @@ impl Machine {
             Machine::Consumer(group) => group.check_transactional_commit(commit),
             Machine::Share(_) => Err(NOT_FOR_CONSUMERS),
             Machine::Streams(group) => group.check_transactional_commit(commit),
+            Machine::Dormant(_) => not_woken(),
         }
     }
 
@@ -44,6 +46,7 @@ impl Machine {
             }
             Machine::Share(_) => Err(NOT_FOR_CONSUMERS),
             Machine::Streams(group) => group.check_offset_commit(member, generation, knows_epochs, partitions),
+            Machine::Dormant(_) => not_woken(),
         }
     }
 }

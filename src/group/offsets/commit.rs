@@ -50,7 +50,7 @@ impl Coordinator {
         commit: &OffsetCommit,
     ) -> Result<Arc<GroupHandle>, GroupError> {
         if commit.generation < 0 {
-            partition.group_or_new(&commit.group, self.runtime.settings.rules, self.runtime.timers.now())
+            self.runtime.group_or_new(partition, &commit.group, &self.runtime.memory.offsets)
         } else {
             partition.group(&commit.group)?.ok_or(GroupError::IllegalGeneration)
         }
@@ -58,7 +58,7 @@ impl Coordinator {
 
     pub(super) fn records_of(&self, commit: &OffsetCommit) -> Vec<OffsetRecord> {
         let names = &self.runtime.names;
-        let group = names.share(&commit.group);
+        let group: Arc<str> = commit.group.as_str().into();
         let records = commit.offsets.iter().map(|write| OffsetRecord {
             key: OffsetKey { group: group.clone(), topic: names.share(&write.topic), partition: write.partition },
             value: Some(write.committed.clone()),

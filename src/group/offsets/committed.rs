@@ -10,10 +10,20 @@
 use super::records::{OffsetKey, OffsetRecord};
 use super::requests::Committed;
 use crate::share::states::ShareStates;
+use crate::small_map::SmallMap;
 use highwater_ids::{Offset, ProducerId, TopicId};
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The heap of an offset, of a topic's entries, and of an offset's metadata without its text.
+const OFFSET_BYTES: usize = 44;
+const TOPIC_BYTES: usize = 128;
+const EXTRA_BYTES: usize = 64;
+/// The heap of a pending record, and of the first nodes of the maps that hold such records.
+const PENDING_BYTES: usize = 240;
+const PENDING_MAPS_BYTES: usize = 1_280;
 
 /// An offset that fetches may return.
 #[derive(Clone, Debug)]
@@ -35,6 +45,10 @@ struct Extra {
 }
 
 impl VisibleOffset {
+    fn heap_bytes(&self) -> usize {
+        self.extra.as_ref().map_or(OFFSET_BYTES, |extra| offset_bytes(&extra.metadata, extra.expire_ms))
+    }
+
     fn committed(&self) -> Committed {
         Committed {
             offset: self.offset,
@@ -75,7 +89,7 @@ impl Origin {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offsets {
     /// Visible offsets. Each topic has at least one entry, and its entries are sorted by partition.
-    pub(super) by_topic: BTreeMap<Arc<str>, Vec<VisibleOffset>>,
+    pub(super) by_topic: SmallMap<Arc<str>, Vec<VisibleOffset>>,
     /// Number of pending commits of each partition.
     pub(super) pending: WhilePending<u32>,
     /// The first offset of each pending append.
@@ -83,11 +97,14 @@ pub(crate) struct Offsets {
     /// The place of a partition's newest tombstone, kept while older commits may still be pending.
     newest_tombstones: WhilePending<Offset>,
     /// The origin of each name that has visible or pending offsets; see `stale.rs`.
-    pub(super) origins: BTreeMap<Arc<str>, Origin>,
+    pub(super) origins: SmallMap<Arc<str>, Origin>,
     /// The records that wait for each producer's markers; see `undecided.rs`. They count as pending too.
     pub(super) undecided: BTreeMap<ProducerId, PlacedRecords>,
     /// A share group has these instead of committed offsets. They never expire.
     pub shares: ShareStates,
+    /// The sums over the visible offsets, and over the pending records.
+    offset_bytes: usize,
+    record_bytes: usize,
 }
 
 impl Offsets {
@@ -95,6 +112,7 @@ impl Offsets {
     /// appended them.
     pub(crate) fn begin(&mut self, first: Offset, records: &[OffsetRecord]) {
         self.in_flight.insert(first);
+        self.record_bytes += records.iter().map(pending_bytes).sum::<usize>();
         for OffsetRecord { key, .. } in records {
             *self.pending.entry(key.topic.clone()).or_default().entry(key.partition).or_default() += 1;
         }
@@ -103,26 +121,68 @@ impl Offsets {
     /// Makes `records` visible, because the high watermark has passed them. The first one is at `first` in the log.
     pub(crate) fn finish(&mut self, first: Offset, records: Vec<OffsetRecord>) {
         self.in_flight.remove(&first);
-        for (at, OffsetRecord { key, value }) in (first.0..).zip(records) {
+        self.record_bytes -= records.iter().map(pending_bytes).sum::<usize>();
+        let mut records = (first.0..).zip(records).peekable();
+        while let Some((at, OffsetRecord { key, value })) = records.next() {
             // Count down first: `apply` remembers a tombstone only while other commits of the partition are pending.
             let is_last = self.end_pending(&key);
             self.apply(Offset(at), &key.topic, key.partition, value);
+            if records.peek().is_none_or(|(_, next)| next.key.topic != key.topic)
+                && let Some(entries) = self.by_topic.get_mut(&key.topic)
+            {
+                entries.shrink_to_fit();
+            }
             if is_last {
                 forget(&mut self.newest_tombstones, &key);
                 self.forget_origin(&key.topic);
             }
         }
+        self.free_pending_maps();
     }
 
     /// Forgets pending records that failed, or whose success this coordinator will never learn of.
     pub(crate) fn cancel(&mut self, first: Offset, records: &[OffsetRecord]) {
         self.in_flight.remove(&first);
+        self.record_bytes -= records.iter().map(pending_bytes).sum::<usize>();
         for OffsetRecord { key, .. } in records {
             if self.end_pending(key) {
                 forget(&mut self.newest_tombstones, key);
                 self.forget_origin(&key.topic);
             }
         }
+        self.free_pending_maps();
+    }
+
+    /// An emptied map would keep its last node.
+    fn free_pending_maps(&mut self) {
+        if self.pending.is_empty() {
+            (self.pending, self.in_flight, self.newest_tombstones, self.undecided) = Default::default();
+        }
+    }
+
+    pub(crate) fn visible_bytes(&self) -> usize {
+        self.offset_bytes + self.by_topic.len() * TOPIC_BYTES
+    }
+
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.record_bytes + (usize::from(!self.pending.is_empty()) + self.undecided.len()) * PENDING_MAPS_BYTES
+    }
+
+    /// Returns by how much these commits make the visible offsets grow, and whether any of them is new.
+    pub(crate) fn growth(&self, commits: &[OffsetRecord]) -> (usize, Claim) {
+        let (mut bytes, mut claim) = (0, Claim::Growth);
+        for of_topic in commits.chunk_by(|one, next| one.key.topic == next.key.topic) {
+            let entries = self.by_topic.get(&of_topic[0].key.topic).map_or(&[][..], Vec::as_slice);
+            bytes += usize::from(entries.is_empty()) * TOPIC_BYTES;
+            for OffsetRecord { key, value } in of_topic {
+                let wanted = value.as_ref().map_or(0, |value| offset_bytes(&value.metadata, value.expire_ms));
+                match entries.binary_search_by_key(&key.partition, |entry| entry.partition) {
+                    Ok(index) => bytes += wanted.saturating_sub(entries[index].heap_bytes()),
+                    Err(_) => (bytes, claim) = (bytes + wanted, Claim::Addition),
+                }
+            }
+        }
+        (bytes, claim)
     }
 
     fn forget_origin(&mut self, name: &Arc<str>) {
@@ -157,7 +217,7 @@ impl Offsets {
         let Some(committed) = value else { return self.apply_tombstone(at, topic, partition) };
         let entries = match self.by_topic.get_mut(topic) {
             Some(entries) => entries,
-            None => self.by_topic.entry(topic.clone()).or_default(),
+            None => self.by_topic.get_or_insert(topic, Vec::new()),
         };
         let place = entries.binary_search_by_key(&partition, |entry| entry.partition);
         if place.is_ok_and(|index| entries[index].at > at) {
@@ -173,8 +233,9 @@ impl Offsets {
             partition,
             extra: shared(near.and_then(|index| entries[index].extra.as_ref()), wanted),
         };
+        self.offset_bytes += entry.heap_bytes();
         match place {
-            Ok(index) => entries[index] = entry,
+            Ok(index) => self.offset_bytes -= std::mem::replace(&mut entries[index], entry).heap_bytes(),
             Err(index) => entries.insert(index, entry),
         }
     }
@@ -186,7 +247,7 @@ impl Offsets {
             if entries[index].at > at {
                 return;
             }
-            entries.remove(index);
+            self.offset_bytes -= entries.remove(index).heap_bytes();
             if entries.is_empty() {
                 self.by_topic.remove(topic);
             }
@@ -294,6 +355,17 @@ impl Offsets {
             })
             .collect()
     }
+}
+
+/// Estimates the heap of a visible offset. Shared metadata counts for each offset, because a commit may end the sharing.
+fn offset_bytes(metadata: &str, expire_ms: Option<i64>) -> usize {
+    let has_extra = !metadata.is_empty() || expire_ms.is_some();
+    OFFSET_BYTES + usize::from(has_extra) * EXTRA_BYTES + metadata.len().next_multiple_of(32)
+}
+
+/// Estimates the heap of a pending record.
+pub(crate) fn pending_bytes(record: &OffsetRecord) -> usize {
+    PENDING_BYTES + record.value.as_ref().map_or(0, |value| value.metadata.len())
 }
 
 fn forget<T>(passing: &mut WhilePending<T>, key: &OffsetKey) {

@@ -7,6 +7,7 @@ use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::machine::Machine;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl Coordinator {
     /// Deletes offsets of topics that no member subscribes to. Partitions without an offset are no error. Resolves once
@@ -22,7 +23,7 @@ impl Coordinator {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let (receiver, deleted) = {
             let mut state = handle.lock();
-            if let Machine::Share(_) = state.machine {
+            if state.machine.is_share() {
                 return Err(GroupError::OtherType("share"));
             }
             // Read the image under the lock, so that it is no older than the one from which the group last learned of
@@ -44,7 +45,7 @@ impl Coordinator {
                     (topic.clone(), partitions.iter().map(|partition| (*partition, outcome(topic))).collect())
                 })
                 .collect();
-            let names = &self.runtime.names;
+            let (name, names) = (Arc::<str>::from(group), &self.runtime.names);
             let known = &state.offsets;
             let tombstones: Vec<OffsetRecord> = wanted
                 .iter()
@@ -54,7 +55,7 @@ impl Coordinator {
                     known.is_pending(topic, *partition) || known.get(topic, *partition).is_some()
                 })
                 .map(|(topic, partition)| OffsetRecord {
-                    key: OffsetKey { group: names.share(group), topic: names.share(topic), partition },
+                    key: OffsetKey { group: name.clone(), topic: names.share(topic), partition },
                     value: None,
                 })
                 .collect();

@@ -1,119 +1,169 @@
-//! Searches at intervals for expired offsets, and for groups that have neither members nor offsets.
+//! Deletes expired offsets, and removes the groups that have neither members nor offsets.
+//!
+//! Both work in steps, and wait for the writes of each step. So their memory is bounded however much is due.
 
 use super::expiry::Expiry;
 use crate::activity::GroupActivity;
-use crate::effect::Effect;
-use crate::handle::GroupHandle;
+use crate::error::GroupError;
+use crate::handle::{GroupHandle, GroupState};
 use crate::offsets_partition::OffsetsPartition;
 use crate::runtime::GroupRuntime;
-use crate::settings::{EXPIRED_PER_GROUP_MAX, EXPIRED_PER_PASS_MAX};
+use crate::settings::{EXPIRED_GROUPS_PER_STEP_MAX, EXPIRED_OFFSETS_PER_STEP_MAX};
+use futures::future::{join_all, try_join_all};
 use highwater_platform::{clock, threads};
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::{Notify, oneshot};
 
-/// The pause after a pass that stopped at its bound.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The longest and the shortest time between two looks at the room that is left for groups.
+const SWEEP_PAUSE_MAX: Duration = Duration::from_secs(1);
+const SWEEP_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Unused groups are looked for so many times in each `offsets.retention.check.interval.ms`.
+const SWEEPS_PER_INTERVAL: u64 = 10;
 
-/// Remembers empty groups between passes. Bound: the groups that this broker coordinates.
-#[derive(Default)]
-pub(crate) struct Expirer {
-    /// When each empty group was first seen empty, for groups whose last member's departure is not recorded.
-    empty_since: BTreeMap<String, i64>,
-}
+/// The number of tombstones in one step, and the outcomes of their appends.
+type Deletions = (usize, Vec<oneshot::Receiver<Result<(), GroupError>>>);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pass {
-    Whole,
-    /// The pass stopped at its bound. The next one continues.
-    Bounded,
-}
-
-impl Expirer {
+impl GroupRuntime {
     /// Runs passes until the coordinator is gone.
-    pub(crate) async fn run(runtime: Weak<GroupRuntime>, interval: Duration) {
-        let mut expirer = Expirer::default();
-        let mut wait = interval;
+    pub(crate) async fn run_expirer(runtime: Weak<GroupRuntime>, interval: Duration) {
         loop {
-            tokio::time::sleep(wait).await;
+            tokio::time::sleep(interval).await;
             let Some(runtime) = runtime.upgrade() else { return };
-            // A pass may check some hundred thousand offsets, so keep it off the threads that serve requests.
-            let passed = threads::spawn_blocking(move || {
-                let pass = expirer.pass(&runtime, clock::wall_ms());
-                (expirer, pass)
-            });
-            let Ok((back, pass)) = passed.await else { return };
-            expirer = back;
-            wait = if pass == Pass::Whole { interval } else { PAUSE.min(interval) };
+            runtime.expire(clock::wall_ms()).await;
         }
     }
 
-    /// Checks every group. Appends tombstones without waiting for their replication.
-    pub(crate) fn pass(&mut self, runtime: &GroupRuntime, now_ms: i64) -> Pass {
-        let mut left = EXPIRED_PER_PASS_MAX;
-        let mut seen = BTreeMap::new();
-        for partition in runtime.partitions() {
-            for handle in partition.groups().unwrap_or_default() {
-                if left == 0 {
-                    self.empty_since.extend(seen);
-                    return Pass::Bounded;
-                }
-                left -= self.check_group(runtime, &partition, &handle, now_ms, left, &mut seen);
+    /// Removes unused groups once their time is over, or at once if they are in the way.
+    pub(crate) async fn run_sweeper(runtime: Weak<GroupRuntime>, wake: Arc<Notify>) {
+        let (mut swept_at, mut refusals) = (0, 0);
+        loop {
+            tokio::time::sleep(SWEEP_PAUSE_MIN).await;
+            let _woken_or_due = tokio::time::timeout(SWEEP_PAUSE_MAX, wake.notified()).await;
+            let Some(runtime) = runtime.upgrade() else { return };
+            let (now, interval_ms) = (runtime.timers.now(), runtime.settings.expiry_interval_ms);
+            let is_due = now - swept_at >= interval_ms.unsigned_abs() / SWEEPS_PER_INTERVAL;
+            if is_due {
+                swept_at = now;
+            }
+            let (count, _) = runtime.memory.groups.pool().refusals();
+            let has_refused = std::mem::replace(&mut refusals, count) < count;
+            let mut partitions = runtime.partitions();
+            partitions.retain(|partition| partition.totals.unused_groups() > 0);
+            let (crowded, others): (Vec<_>, Vec<_>) =
+                partitions.into_iter().partition(|partition| has_refused || runtime.is_crowded(partition));
+            runtime.remove_unused_groups(&crowded, i64::MAX).await;
+            if is_due {
+                runtime.remove_unused_groups(&others, clock::wall_ms() - interval_ms).await;
             }
         }
-        self.empty_since = seen;
-        Pass::Whole
     }
 
-    /// Checks one group. Returns the number of offsets that it deletes.
-    fn check_group(
+    /// Checks every group.
+    pub(crate) async fn expire(self: &Arc<Self>, now_ms: i64) {
+        let (partitions, mut offsets) = (self.partitions(), 0);
+        for partition in &partitions {
+            match self.expire_offsets(partition, now_ms).await {
+                Ok(count) => offsets += count,
+                Err(error) => logging::warn!(
+                    partition = partition.id.partition,
+                    %error,
+                    "cannot delete expired offsets; the next check tries again"
+                ),
+            }
+        }
+        if offsets > 0 {
+            logging::info!(offsets, "deleted expired offsets");
+        }
+        self.remove_unused_groups(&partitions, now_ms.saturating_sub(self.settings.expiry_interval_ms)).await;
+    }
+
+    async fn expire_offsets(&self, partition: &Arc<OffsetsPartition>, now_ms: i64) -> Result<usize, GroupError> {
+        let (mut left, mut total) = (partition.groups().unwrap_or_default(), 0);
+        while !left.is_empty() {
+            let (runtime, partition) = (self.to_arc(), partition.clone());
+            // A step may check a million offsets, so keep it off the threads that serve requests.
+            let step = threads::spawn_blocking(move || (runtime.delete_expired(&partition, &mut left, now_ms), left));
+            let (deletions, rest) = step.await.map_err(|_| GroupError::NotCoordinator)?;
+            let (count, writes) = deletions?;
+            try_join_all(writes.into_iter().map(|write| self.wait_for_write(write))).await?;
+            (left, total) = (rest, total + count);
+        }
+        Ok(total)
+    }
+
+    /// Appends the tombstones of one step, and takes the groups that are done out of `left`.
+    fn delete_expired(
         &self,
-        runtime: &GroupRuntime,
         partition: &Arc<OffsetsPartition>,
-        handle: &Arc<GroupHandle>,
+        left: &mut Vec<Arc<GroupHandle>>,
         now_ms: i64,
-        most: usize,
-        seen: &mut BTreeMap<String, i64>,
-    ) -> usize {
-        let mut state = handle.lock();
-        runtime.write_tombstones(partition, handle, &mut state);
-        // Read the image under the lock, so that it is no older than the one from which the group last learned of
-        // topics.
-        let image = runtime.image();
-        let mut activity = GroupActivity::of(&handle.group, &state, &image);
-        let known = self.empty_since.get(&handle.group).copied().unwrap_or(now_ms);
-        let since = match &mut activity {
-            GroupActivity::Empty { since_ms } => Some(*since_ms.get_or_insert(known)),
-            GroupActivity::Standalone if state.offsets.is_empty() => Some(known),
-            GroupActivity::Standalone | GroupActivity::Live { .. } | GroupActivity::Dead => None,
-        };
-        if let Some(since) = since {
-            seen.insert(handle.group.clone(), since);
-        }
-        if state.offsets.is_empty() {
-            drop(state);
-            let interval_ms = runtime.settings.expiry_interval_ms;
-            if since.is_some_and(|since| now_ms.saturating_sub(since) >= interval_ms) {
-                runtime.with_group(partition, handle, |state, _| {
-                    ((), if state.machine.is_empty() { vec![Effect::LongEmpty] } else { Vec::new() })
-                });
+    ) -> Result<Deletions, GroupError> {
+        let (mut count, mut writes) = (0, Vec::new());
+        while writes.len() < EXPIRED_GROUPS_PER_STEP_MAX
+            && let Some(handle) = left.pop()
+        {
+            let mut state = handle.lock();
+            self.write_tombstones(partition, &handle, &mut state);
+            let activity = self.activity(&handle, &state);
+            let expiry = Expiry { activity: &activity, retention_ms: self.settings.offsets_retention_ms, now_ms };
+            let tombstones = expiry.tombstones(&handle.group, &state.offsets, EXPIRED_OFFSETS_PER_STEP_MAX - count);
+            if !tombstones.is_empty() {
+                logging::debug!(group = handle.group, offsets = tombstones.len(), "deleting expired offsets");
+                count += tombstones.len();
+                writes.push(self.write_offsets(partition, &handle, &mut state, tombstones)?);
             }
-            return 0;
+            if count == EXPIRED_OFFSETS_PER_STEP_MAX {
+                left.push(handle.clone());
+                break;
+            }
         }
-        let expiry = Expiry { activity: &activity, retention_ms: runtime.settings.offsets_retention_ms, now_ms };
-        let tombstones = expiry.tombstones(&handle.group, &state.offsets, most.min(EXPIRED_PER_GROUP_MAX));
-        let count = tombstones.len();
-        if count == 0 {
-            return 0;
+        Ok((count, writes))
+    }
+
+    /// Removes the groups without members and offsets that were not used after `until_ms`.
+    async fn remove_unused_groups(&self, partitions: &[Arc<OffsetsPartition>], until_ms: i64) {
+        let mut removals = Vec::new();
+        for partition in partitions {
+            for handle in partition.groups().unwrap_or_default() {
+                if self.end_if_unused(partition, &handle, until_ms) {
+                    removals.push(self.tokio.spawn(self.to_arc().remove_unused(partition.clone(), handle)));
+                }
+                if removals.len() == EXPIRED_GROUPS_PER_STEP_MAX {
+                    join_all(removals.drain(..)).await;
+                }
+            }
+            tokio::task::yield_now().await;
         }
-        match runtime.write_offsets(partition, handle, &mut state, tombstones) {
-            Ok(_heard_by_nobody) => logging::info!(group = handle.group, offsets = count, "deleting expired offsets"),
-            Err(error) => logging::warn!(
-                group = handle.group,
-                %error,
-                "cannot delete expired offsets; the next check tries again"
-            ),
+        join_all(removals).await;
+    }
+
+    fn end_if_unused(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>, until_ms: i64) -> bool {
+        let is_due = |state: &GroupState| {
+            state.offsets.is_empty()
+                && state.machine.is_empty()
+                && match self.activity(handle, state) {
+                    GroupActivity::Empty { since_ms: Some(since_ms) } => since_ms <= until_ms,
+                    _ => state.used_ms <= until_ms,
+                }
+        };
+        // An empty group that is awake may have given out a member id, so it keeps its whole time.
+        let state = handle.lock();
+        if !(is_due(&state) && (state.machine.is_dormant() || until_ms < i64::MAX)) {
+            return false;
         }
-        count
+        drop(state);
+        self.with_group(partition, handle, |state, _| match is_due(state) {
+            true => (true, state.machine.end(GroupError::NotAvailable)),
+            false => (false, Vec::new()),
+        })
+    }
+
+    /// Reads the image under the group's lock, so that it is no older than the one that the group last saw.
+    fn activity(&self, handle: &GroupHandle, state: &GroupState) -> GroupActivity {
+        match GroupActivity::of(&handle.group, state, &self.image()) {
+            GroupActivity::Empty { since_ms: None } => GroupActivity::Empty { since_ms: Some(state.used_ms) },
+            activity => activity,
+        }
     }
 }

@@ -3,7 +3,6 @@
 use super::requests::{Committed, OffsetCommit, OffsetWrite};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
-use crate::machine::Machine;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_platform::clock;
 use highwater_tier::checkpoint::contents::{PartitionOffset, SHARE_START, TopicOffsets};
@@ -29,7 +28,7 @@ impl Coordinator {
         let image = self.runtime.image();
         for handle in groups.iter().filter(|handle| after.is_none_or(|(group, ..)| handle.group.as_str() >= group)) {
             let (group, state) = (handle.group.as_str(), handle.lock());
-            let is_share = matches!(state.machine, Machine::Share(_));
+            let is_share = state.machine.is_share();
             for (topic, partition, committed) in state.offsets.all_with_starts(&image) {
                 if after.is_some_and(|after| (group, &*topic, partition) <= after) {
                     continue;

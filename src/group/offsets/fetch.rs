@@ -44,7 +44,7 @@ impl Coordinator {
     /// Checks that this member may fetch offsets; `None` if the request names no member.
     pub fn check_offset_fetch(&self, group: &str, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
         match self.find(group)? {
-            Some((_, handle)) => handle.lock().machine.check_offset_fetch(member, epoch),
+            Some((_, handle)) => self.runtime.inspect(&handle, |machine| machine.check_offset_fetch(member, epoch)),
             None => Ok(()),
         }
     }

@@ -9,7 +9,7 @@ use crate::names::Names;
 use crate::share::records::{self as share_records, StateKey};
 use highwater_ids::{Offset, ProducerId, TopicPartition};
 use highwater_metadata::raft::types::digest;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The groups that have offsets in each producer's open transaction.
@@ -49,7 +49,7 @@ pub(crate) enum Published {
 /// All offsets of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct LoadedOffsets {
-    pub groups: BTreeMap<String, Offsets>,
+    pub groups: HashMap<String, Offsets>,
     pub transactions: OpenTransactions,
     pub published: BTreeMap<String, Published>,
     /// The log is read up to this offset.
@@ -97,7 +97,7 @@ impl LoadedOffsets {
                 topic = names.share(name);
             }
             if let Some(producer) = producer {
-                let key = OffsetKey { group: names.share(group), topic: topic.clone(), partition };
+                let key = OffsetKey { group: group.into(), topic: topic.clone(), partition };
                 self.transactions.add(producer, key.group.clone());
                 return offsets.add_undecided(producer, at, OffsetRecord { key, value }, at);
             }

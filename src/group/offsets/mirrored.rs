@@ -3,7 +3,6 @@
 use super::requests::OffsetCommit;
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
-use crate::machine::Machine;
 
 /// An unchanged copy is written again this often within the retention of offsets. Otherwise it could expire just after
 /// a cut-over, when the link no longer brings it back.
@@ -33,7 +32,7 @@ impl Coordinator {
             }
             let image = self.runtime.image();
             let mut has_run = !state.machine.is_empty()
-                || matches!(state.machine, Machine::Share(_))
+                || state.machine.is_share()
                 || image.groups.groups.get(&commit.group).is_some_and(|stored| stored.has_run_since(since_ms));
             records.retain(|record| {
                 let (key, Some(copy)) = (&record.key, &record.value) else { return false };

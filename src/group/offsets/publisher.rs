@@ -47,7 +47,8 @@ impl GroupRuntime {
     pub(crate) fn publish_all_later(&self, partition: &OffsetsPartition) {
         let mut groups: Vec<String> = partition.published.lock().keys().cloned().collect();
         groups.extend(partition.groups().unwrap_or_default().iter().map(|handle| handle.group.clone()));
-        groups.into_iter().for_each(|group| self.publish_later(partition, group));
+        partition.unpublished.lock().append(&mut groups.into_iter().collect());
+        self.wake_publisher.notify_one();
     }
 
     /// Writes a group's tombstone at once, so that it lies before the commits of a new group with this name.
@@ -59,35 +60,41 @@ impl GroupRuntime {
     }
 
     fn publish_due(&self, partition: &OffsetsPartition) {
-        for _ in 0..GROUPS_PER_PASS_MAX {
+        let mut written = 0;
+        // Groups that need no record do not count, or the names of removed groups could pile up.
+        while written < GROUPS_PER_PASS_MAX {
             let Some(group) = partition.unpublished.lock().pop_first() else { return };
-            if let Err(error) = self.publish(partition, &group) {
-                logging::debug!(group, %error, "cannot write a group's record; trying again later");
-                return self.publish_later(partition, group);
+            match self.publish(partition, &group) {
+                Ok(is_written) => written += usize::from(is_written),
+                Err(error) => {
+                    logging::debug!(group, %error, "cannot write a group's record; trying again later");
+                    return self.publish_later(partition, group);
+                }
             }
         }
         self.wake_publisher.notify_one();
     }
 
-    fn publish(&self, partition: &OffsetsPartition, group: &str) -> Result<(), GroupError> {
+    /// Returns whether a record was needed.
+    fn publish(&self, partition: &OffsetsPartition, group: &str) -> Result<bool, GroupError> {
         let (exists, image) = (partition.group(group)?.is_some(), self.image());
         let values = match image.groups.groups.get(group).filter(|_| exists) {
             // The last part of the write makes the group due again.
-            Some(stored) if !stored.header.is_whole() => return Ok(()),
+            Some(stored) if !stored.header.is_whole() => return Ok(false),
             stored => stored.map(|stored| group_record::encode_values(stored, &image)).unwrap_or_default(),
         };
         let published = partition.published.lock().get(group).copied();
         if values.is_empty() && published.is_some_and(|published| !exists || published != Published::Offsets) {
-            return append(partition, group, None);
+            return append(partition, group, None).map(|()| true);
         }
         for value in values.into_iter().take_while(|value| published != Some(Published::Record(digest(value)))) {
             match append(partition, group, Some(value)) {
                 // The record exceeds the topic's `max.message.bytes`.
                 Err(GroupError::OffsetMetadataTooLarge) => {}
-                outcome => return outcome,
+                outcome => return outcome.map(|()| true),
             }
         }
-        Ok(())
+        Ok(false)
     }
 }
 

@@ -12,9 +12,9 @@ use std::sync::Arc;
 impl Offsets {
     /// Assigns the loaded offsets to the topics that have these names.
     pub(crate) fn set_topics(&mut self, topics: impl Fn(&str) -> Option<TopicId>) {
-        let names = self.by_topic.keys().chain(self.pending.keys());
-        let named = names.map(|name| (name.clone(), Origin::of(topics(name))));
-        self.origins = named.collect();
+        for name in self.by_topic.keys().chain(self.pending.keys()) {
+            self.origins.insert(name.clone(), Origin::of(topics(name)));
+        }
     }
 
     /// Returns tombstones for offsets of topics that no longer have their names. If a name has passed to another topic
@@ -45,7 +45,7 @@ impl Offsets {
         }
         // The topic may be deleted already. The next search for stale offsets then writes a tombstone for this commit
         // too.
-        self.origins.entry(name.clone()).or_insert(Origin::of(topic));
+        self.origins.get_or_insert(name, Origin::of(topic));
         Vec::new()
     }
 
@@ -56,7 +56,7 @@ impl Offsets {
         topic: Option<TopicId>,
         end: &impl Fn() -> Offset,
     ) -> Vec<OffsetRecord> {
-        let origin = self.origins.entry(name.clone()).or_insert(Origin::of(topic));
+        let origin = self.origins.get_or_insert(name, Origin::of(topic));
         let is_new = origin.topic != topic;
         if is_new {
             *origin = Origin { topic, stale_below: end() };

@@ -9,6 +9,7 @@ use crate::error::GroupError;
 use crate::handle::{GroupHandle, GroupState};
 use crate::offsets_partition::OffsetsPartition;
 use crate::runtime::GroupRuntime;
+use highwater_platform::clock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -80,6 +81,8 @@ impl GroupRuntime {
         state: &mut GroupState,
         commits: Vec<OffsetRecord>,
     ) -> Result<oneshot::Receiver<Result<(), GroupError>>, GroupError> {
+        self.admit_offsets(&state.offsets, &commits, false)?;
+        state.used_ms = clock::wall_ms();
         let mut records = self.tombstones_before(partition, state, &commits);
         records.extend(commits);
         self.write_offsets(partition, handle, state, records)

@@ -68,10 +68,12 @@ impl Coordinator {
         state: &mut GroupState,
         records: Vec<OffsetRecord>,
     ) -> Result<PendingAppend, GroupError> {
+        self.runtime.admit_offsets(&state.offsets, &records, true)?;
+        state.used_ms = clock::wall_ms();
         // These tombstones are no part of the transaction, because an abort must not bring the old offsets back.
         let tombstones = self.runtime.tombstones_before(partition, state, &records);
         let _replicated_before_the_commits = self.runtime.write_offsets(partition, handle, state, tombstones)?;
-        let group = self.runtime.names.share(&handle.group);
+        let group = handle.group.as_str().into();
         let mut open = partition.transactions.lock();
         let written = partition.log.append(partition.epoch, &records, Some(transaction), clock::wall_ms())?;
         let markers_end = partition.expect_marker(&mut open, transaction.producer, group, written.first);

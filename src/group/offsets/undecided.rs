@@ -22,6 +22,7 @@ impl Offsets {
     ) {
         self.begin(at, slice::from_ref(&record));
         let records = self.undecided.entry(producer).or_default().entry(record.key.clone()).or_default();
+        records.reserve_exact(1);
         records.push((at, record));
         // Records below `markers_end` are of one transaction, so only the newest of them matters. Without this step a
         // transaction that commits again and again would take more and more memory.

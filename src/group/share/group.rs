@@ -34,6 +34,8 @@ pub(crate) struct Group {
     pub(super) members: BTreeMap<String, Member>,
     /// The sum of [`member_bytes`].
     pub(super) bytes: usize,
+    /// The heap of the last assignment.
+    pub(super) assigned_bytes: usize,
     /// The reasons for the next assignment; `None` if none is due.
     pub(super) causes: Option<Causes>,
     pub(super) pace: AssignmentPace,
@@ -42,7 +44,7 @@ pub(crate) struct Group {
     pub(super) draft: Draft,
     /// The image lacks a change that no write under way holds.
     pub(super) is_dirty: bool,
-    writing: Option<Attempt>,
+    pub(super) writing: Option<Attempt>,
     retry_at: Option<Millis>,
     /// Members that left, and wait for the write that removes them.
     pub(super) leavers: Vec<(Ticket, String, Attempt)>,
@@ -85,6 +87,7 @@ impl Group {
             assigned_topics: BTreeMap::new(),
             members: BTreeMap::new(),
             bytes: 0,
+            assigned_bytes: 0,
             causes: None,
             pace: AssignmentPace::default(),
             rebalance: None,
@@ -114,6 +117,7 @@ impl Group {
         if !is_whole {
             Causes::add(&mut group.causes, RebalanceReason::CoordinatorMoved, None);
         }
+        group.count_assignments();
         group.restart_sessions(now);
         group
     }
@@ -128,20 +132,25 @@ impl Group {
         if is_due && self.writing.is_none() && self.retry_at.is_none() && self.end_error.is_none() {
             if let Some(causes) = self.take_due_causes(now) {
                 self.assign();
+                self.count_assignments();
                 self.rebalance = Some(causes.rebalance(self.epoch, self.members.len()));
             } else if self.is_dirty {
                 self.admit_without_assignment();
             } else {
                 return std::mem::take(&mut self.effects);
             }
-            let (epoch, tenure, topics_hash) = (self.epoch, self.tenure, self.pace.hash_to_store(self.topics_hash));
-            let header = GroupHeader::Share { epoch, tenure, topics_hash, is_whole: true };
+            let header = self.header();
             let stored = |id: &str| self.members.get(id).map(|member| GroupMember::Share(member.stored.clone()));
             let (attempt, write) = self.draft.write(header, self.rebalance.clone(), stored);
             (self.is_dirty, self.writing) = (false, Some(attempt));
             self.effects.push(Effect::Commit { attempt, write });
         }
         std::mem::take(&mut self.effects)
+    }
+
+    pub(super) fn header(&self) -> GroupHeader {
+        let topics_hash = self.pace.hash_to_store(self.topics_hash);
+        GroupHeader::Share { epoch: self.epoch, tenure: self.tenure, topics_hash, is_whole: true }
     }
 
     /// Handles the outcome of a write, and responds to the members that waited for it.

@@ -17,25 +17,30 @@ impl Coordinator {
         beat.check(&self.runtime.settings.rules.limits)?;
         let is_join = beat.epoch == JOIN;
         self.check_memory(&beat.group, if beat.topics.is_some() { beat.bytes() } else { 0 }, is_join)?;
+        self.runtime.admit_member(&beat.group, (&beat.member, None), beat.bytes(), is_join)?;
         let (partition, handle) = match is_join {
             true => self.share_group_or_new(&beat.group).await?,
             false => self.find(&beat.group)?.ok_or(GroupError::GroupNotFound)?,
         };
         let (sender, receiver) = oneshot::channel();
         self.runtime.with_group(&partition, &handle, |state, now| {
-            if let Err(error) = share_group(state) {
+            if let Err(error) = check_share_group(state) {
                 return (Err(error), Vec::new());
             }
             let ticket = state.park(AnswerSender::Heartbeat(sender));
-            (Ok(()), share_group(state).map(|group| group.heartbeat(ticket, beat, now)).unwrap_or_default())
+            let Machine::Share(group) = &mut state.machine else { unreachable!("the type was checked above") };
+            (Ok(()), group.heartbeat(ticket, beat, now))
         })?;
         receiver.await.unwrap_or(Err(GroupError::NotCoordinator))
     }
 
     pub fn describe_share(&self, group: &str) -> Result<Description, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let mut state = handle.lock();
-        Ok(share_group(&mut state)?.describe())
+        check_share_group(&handle.lock())?;
+        self.runtime.inspect(&handle, |machine| match machine {
+            Machine::Share(group) => Ok(group.describe()),
+            _ => Err(GroupError::GroupNotFound),
+        })
     }
 
     /// Finds a group, whose type the caller checks under its lock. A missing one is created as a share group, which the
@@ -45,29 +50,31 @@ impl Coordinator {
         let partition = self.runtime.partition_of(group)?;
         // Enabling ends the way back to an earlier release, so a request that is refused must not do it.
         if let Some(known) = partition.group(group)? {
-            let refusal = share_group(&mut known.lock()).err();
+            let refusal = check_share_group(&known.lock()).err();
             if let Some(error @ GroupError::OtherType(_)) = refusal {
                 return Err(error);
             }
         }
         self.runtime.enable(GroupFeature::Share).await?;
         let rules = self.runtime.settings.rules;
-        let handle = partition.group_or_new(group, rules, self.runtime.timers.now())?;
+        let handle = self.runtime.group_or_new(&partition, group, &self.runtime.memory.share_states)?;
         {
             let (mut state, image) = (handle.lock(), self.runtime.image());
             if state.machine.is_unused() && state.offsets.is_empty() && !image.groups.groups.contains_key(group) {
-                state.machine = Machine::Share(Group::new(group, rules, &image));
+                state.machine = Machine::Share(Box::new(Group::new(group, rules, &image)));
+                partition.note_share_group(&handle);
             }
         }
         Ok((partition, handle))
     }
 }
 
-/// Returns the group if it is a share group and alive.
-pub(super) fn share_group(state: &mut GroupState) -> Result<&mut Group, GroupError> {
+/// Checks that the group is a share group and alive.
+pub(super) fn check_share_group(state: &GroupState) -> Result<(), GroupError> {
     let is_unused = state.machine.is_unused() && state.offsets.is_empty();
-    match &mut state.machine {
-        Machine::Share(group) => group.check_alive().map(|()| group),
+    match &state.machine {
+        Machine::Share(group) => group.check_alive(),
+        dormant if dormant.is_share() => Ok(()),
         // The group is being removed, and its name will be free.
         other if other.is_dead() => Err(GroupError::NotAvailable),
         _ if is_unused => Err(GroupError::GroupNotFound),

@@ -1,6 +1,6 @@
 //! Stores the start offsets that a link copies from another cluster, unless the share group has run here.
 
-use super::members::share_group;
+use super::members::check_share_group;
 use super::requests::WaitingLetters;
 use super::state_store::{Replicated, fresh_state_epoch, partition_count};
 use super::states::StateChanges;
@@ -27,7 +27,7 @@ impl Coordinator {
         let append = |state: &mut GroupState| -> Result<Option<Replicated>, GroupError> {
             let image = self.runtime.image();
             let has_run = image.groups.groups.get(group).is_some_and(|stored| stored.has_run_since(since_ms));
-            if has_run || share_group(state)?.member_count() > 0 {
+            if has_run || check_share_group(state).map(|()| !state.machine.is_empty())? {
                 return Ok(None);
             }
             let (states, mut changes) = (&state.offsets.shares, StateChanges::new());

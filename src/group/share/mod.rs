@@ -18,6 +18,7 @@ mod golden;
 pub(super) mod group;
 mod heartbeat;
 mod members;
+mod memory;
 mod mirrored;
 mod rebalance;
 pub mod records;

@@ -1,9 +1,9 @@
 //! Reads, writes, resets and deletes share states. Each request becomes one append to the group's offsets partition.
 
-use super::members::share_group;
+use super::members::check_share_group;
 use super::records;
 use super::requests::{StateWrite, WaitingLetters};
-use super::states::{PartitionState, ShareStates, StateChanges};
+use super::states::{PartitionState, STATE_BYTES, ShareStates, StateChanges};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::handle::GroupState;
@@ -12,6 +12,7 @@ use crate::runtime::GroupRuntime;
 use futures::future::BoxFuture;
 use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::NO_START;
 use highwater_platform::clock;
@@ -60,7 +61,7 @@ impl Coordinator {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let (results, replicated) = {
             let (mut state, mut changes) = (handle.lock(), StateChanges::new());
-            share_group(&mut state)?;
+            check_share_group(&state)?;
             let results = decide(&partition, &state.offsets.shares, &mut changes);
             if changes.is_empty() {
                 return Ok(results);
@@ -73,8 +74,8 @@ impl Coordinator {
     /// Returns the states of a share group, sorted by partition.
     pub fn share_states(&self, group: &str) -> Result<Vec<(TopicPartition, PartitionState)>, GroupError> {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let mut state = handle.lock();
-        share_group(&mut state)?;
+        let state = handle.lock();
+        check_share_group(&state)?;
         Ok(state.offsets.shares.all().iter().map(|(partition, state)| (*partition, state.clone())).collect())
     }
 
@@ -118,7 +119,7 @@ impl Coordinator {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let (were_known, replicated) = {
             let mut state = handle.lock();
-            check_empty(&mut state)?;
+            check_empty(&state)?;
             let (states, selected) = (&state.offsets.shares, topics.iter().collect::<BTreeSet<_>>());
             let were_known: Vec<bool> = topics.iter().map(|topic| states.has_topic(*topic)).collect();
             let changes = states.deletions(|topic| selected.contains(&topic));
@@ -165,6 +166,9 @@ impl GroupRuntime {
         if partition.is_gone() {
             return Err(GroupError::NotCoordinator);
         }
+        // Only new states are refused. A leader could never finish its records if it could not write them.
+        let added = changes.iter().filter(|(id, next)| next.is_some() && !state.offsets.shares.all().contains_key(*id));
+        self.memory.share_states.admit(added.count() * STATE_BYTES, Claim::Addition, &self.image())?;
         // A repeated deletion finds nothing to delete, but the first one may not be replicated yet. Wait behind it,
         // with the tombstone of a key that no state has.
         if changes.is_empty() {
@@ -204,8 +208,9 @@ impl GroupRuntime {
     }
 }
 
-fn check_empty(state: &mut GroupState) -> Result<(), GroupError> {
-    if share_group(state)?.member_count() == 0 { Ok(()) } else { Err(GroupError::NonEmptyGroup) }
+fn check_empty(state: &GroupState) -> Result<(), GroupError> {
+    check_share_group(state)?;
+    if state.machine.is_empty() { Ok(()) } else { Err(GroupError::NonEmptyGroup) }
 }
 
 /// Returns the number of partitions of the topic, if the partition exists.

@@ -6,17 +6,22 @@
 use super::requests::StateWrite;
 use crate::error::GroupError;
 use crate::lag::unconsumed;
+use crate::small_map::SmallMap;
 use highwater_config::share::DEFERRED_RECORDS_MAX;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::patch::{ALL_OFFSETS, StoredRuns};
 use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun, redrive};
 use highwater_proto::metadata::{RedriveJob, ShareExtras, Sweep};
+use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 /// The most runs of one state. Finished runs lie between the unfinished ones.
 const STATE_RUNS_MAX: usize = 2 * (DEFERRED_RECORDS_MAX as usize + RUNS_MAX);
+/// The heap of a state without runs, and of a run, in maps whose nodes are not full.
+pub(super) const STATE_BYTES: usize = size_of::<PartitionState>() * 7 / 4;
+const RUN_BYTES: usize = 2 * size_of::<(Offset, StoredRun)>();
 
 /// How far a share group has got in one partition.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,6 +46,12 @@ pub struct PartitionState {
 impl PartitionState {
     fn at(start: Offset, state_epoch: i32) -> PartitionState {
         PartitionState { state_epoch, leader_epoch: LeaderEpoch::NONE, start, ..PartitionState::default() }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        // A byte of these messages may be a number of eight bytes.
+        let messages = self.extras.encoded_len() + self.job.as_ref().map_or(0, Message::encoded_len);
+        STATE_BYTES + self.runs.len().next_multiple_of(8) * RUN_BYTES + 8 * messages
     }
 
     /// Whether the partition's leader has work for a redrive.
@@ -95,43 +106,46 @@ impl NextState {
 pub(crate) type StateChanges = BTreeMap<TopicPartition, Option<NextState>>;
 
 /// Invariant: a topic has a state for each partition that it had when the group first read it.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ShareStates(BTreeMap<TopicPartition, PartitionState>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ShareStates {
+    states: SmallMap<TopicPartition, PartitionState>,
+    heap_bytes: usize,
+}
 
 impl ShareStates {
-    pub(crate) fn all(&self) -> &BTreeMap<TopicPartition, PartitionState> {
-        &self.0
+    pub(crate) fn all(&self) -> &SmallMap<TopicPartition, PartitionState> {
+        &self.states
     }
 
     /// Returns the start offsets that are chosen, with the finished records above each.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> + '_ {
-        let begun = self.0.iter().filter(|(_, state)| state.start != NO_START);
+        let begun = self.states.iter().filter(|(_, state)| state.start != NO_START);
         begun.map(|(partition, state)| (*partition, state.start, state.finished()))
     }
 
     /// Returns the partitions that were added to the group's topics, and that no leader has read yet. They start at 0.
     pub(crate) fn added_partitions(&self, image: &Image) -> Vec<TopicPartition> {
-        let ids: BTreeSet<TopicId> = self.0.keys().map(|partition| partition.topic).collect();
+        let ids: BTreeSet<TopicId> = self.states.keys().map(|partition| partition.topic).collect();
         let topics = ids.into_iter().filter_map(|id| image.topic(id));
         let all = topics.flat_map(|topic| (0..).take(topic.partitions.len()).map(|n| TopicPartition::new(topic.id, n)));
-        all.filter(|partition| !self.0.contains_key(partition)).collect()
+        all.filter(|partition| !self.states.contains_key(partition)).collect()
     }
 
     /// Counts the dead records in these partitions whose letters are not written yet.
     pub(crate) fn waiting_letters_in<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> u64 {
-        partitions.filter_map(|id| self.0.get(id)).map(PartitionState::waiting_letters).sum()
+        partitions.filter_map(|id| self.states.get(id)).map(PartitionState::waiting_letters).sum()
     }
 
     pub(crate) fn has_topic(&self, topic: TopicId) -> bool {
-        self.0.range(partitions_of(topic)).next().is_some()
+        self.states.key_from(&TopicPartition::new(topic, 0)).is_some_and(|first| first.topic == topic)
     }
 
     /// Returns the partitions whose leaders have work that must not wait for a fetch. Members have the `assigned` ones.
     pub(crate) fn to_load(&self, assigned: &BTreeSet<TopicPartition>, image: &Image) -> Vec<TopicPartition> {
         let is_read = |state: &PartitionState| state.leader_epoch != LeaderEpoch::NONE;
         let read_topics: BTreeSet<TopicId> =
-            self.0.iter().filter(|(_, state)| is_read(state)).map(|(id, _)| id.topic).collect();
-        let with_work = self.0.iter().filter(|&(id, state)| {
+            self.states.iter().filter(|(_, state)| is_read(state)).map(|(id, _)| id.topic).collect();
+        let with_work = self.states.iter().filter(|&(id, state)| {
             // The group began the topic, but its members left before they got to this partition.
             let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
             let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));
@@ -148,10 +162,22 @@ impl ShareStates {
     }
 
     pub(crate) fn apply(&mut self, partition: TopicPartition, state: Option<PartitionState>) {
-        match state {
-            Some(state) => self.0.insert(partition, state),
-            None => self.0.remove(&partition),
+        let former = match state {
+            Some(mut state) => {
+                // An emptied map would keep its last node.
+                if state.runs.is_empty() {
+                    state.runs = StoredRuns::default();
+                }
+                self.heap_bytes += state.heap_bytes();
+                self.states.insert(partition, state)
+            }
+            None => self.states.remove(&partition),
         };
+        self.heap_bytes -= former.map_or(0, |former| former.heap_bytes());
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.heap_bytes
     }
 
     /// Gives the state to a leader, and fences all earlier writes by `state_epoch`. The topic has `count` partitions.
@@ -222,7 +248,7 @@ impl ShareStates {
     ) {
         self.begin_topic(partition.topic, count, state_epoch, changes);
         let mut state = PartitionState::at(start, state_epoch);
-        if let Some(known) = self.0.get(&partition) {
+        if let Some(known) = self.states.get(&partition) {
             // The letters that redrives have used stay used, and a redrive under way goes on.
             (state.leader_epoch, state.job) = (known.leader_epoch, known.job.clone());
             state.extras.redrive.clone_from(&known.extras.redrive);
@@ -232,7 +258,7 @@ impl ShareStates {
 
     /// Deletes the states of the topics that `which` selects.
     pub(crate) fn deletions(&self, which: impl Fn(TopicId) -> bool) -> StateChanges {
-        self.0.keys().filter(|partition| which(partition.topic)).map(|partition| (*partition, None)).collect()
+        self.states.keys().filter(|partition| which(partition.topic)).map(|partition| (*partition, None)).collect()
     }
 
     /// Notes the partitions of a topic that is new to the group, so that partitions added later can be told from them.
@@ -246,7 +272,7 @@ impl ShareStates {
     }
 
     fn newest<'a>(&'a self, partition: TopicPartition, changes: &'a StateChanges) -> Option<&'a PartitionState> {
-        changes.get(&partition).map_or_else(|| self.0.get(&partition), |next| Some(&next.as_ref()?.state))
+        changes.get(&partition).map_or_else(|| self.states.get(&partition), |next| Some(&next.as_ref()?.state))
     }
 }
 

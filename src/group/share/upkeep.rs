@@ -1,26 +1,28 @@
 //! The work for share groups that no request of a member starts.
 
-use super::members::share_group;
+use super::members::check_share_group;
 use super::state_store::fresh_state_epoch;
 use super::states::StateChanges;
 use crate::coordinator::Coordinator;
+use crate::machine::Machine;
+use crate::offsets_partition::LedGroup;
 use crate::runtime::GroupRuntime;
 use highwater_ids::{Offset, TopicId, TopicPartition};
-use highwater_metadata::group_change::GroupHeader;
 use highwater_metadata::image::Image;
+use std::collections::BTreeSet;
 
 impl Coordinator {
     /// Returns the share partitions of this broker's groups that their leaders should load now, by group.
     pub fn shares_to_load(&self) -> Vec<(String, Vec<TopicPartition>)> {
         let image = self.runtime.image();
-        let of_group = |name: &String| {
-            let (_, handle) = self.find(name).ok()??;
-            let mut state = handle.lock();
-            let assigned = share_group(&mut state).ok()?.assigned();
+        let of_group = |(_, handle): LedGroup| {
+            let state = handle.lock();
+            check_share_group(&state).ok()?;
+            let assigned = if let Machine::Share(group) = &state.machine { group.assigned() } else { BTreeSet::new() };
             let partitions = state.offsets.shares.to_load(&assigned, &image);
-            (!partitions.is_empty()).then(|| (name.clone(), partitions))
+            (!partitions.is_empty()).then(|| (handle.group.clone(), partitions))
         };
-        share_group_names(&image).filter_map(of_group).collect()
+        self.runtime.share_groups(&image).filter_map(of_group).collect()
     }
 }
 
@@ -30,11 +32,9 @@ impl GroupRuntime {
     pub(crate) fn begin_created_topic(&self, id: TopicId) {
         let image = self.image();
         let Some(topic) = image.topic(id) else { return };
-        for name in share_group_names(&image) {
-            let Ok(partition) = &self.partition_of(name) else { continue };
-            let Ok(Some(handle)) = partition.group(name) else { continue };
+        for (ref partition, handle) in self.share_groups(&image) {
             let mut state = handle.lock();
-            let is_subscribed = share_group(&mut state).is_ok_and(|group| group.subscribes_to(&topic.name));
+            let is_subscribed = matches!(&state.machine, Machine::Share(group) if group.subscribes_to(&topic.name));
             if !is_subscribed || state.offsets.shares.has_topic(id) {
                 continue;
             }
@@ -49,9 +49,13 @@ impl GroupRuntime {
             }
         }
     }
-}
 
-fn share_group_names(image: &Image) -> impl Iterator<Item = &String> {
-    let groups = image.groups.groups.iter();
-    groups.filter(|(_, group)| matches!(group.header, GroupHeader::Share { .. })).map(|(name, _)| name)
+    /// Returns the share groups that this broker coordinates, and that the image has.
+    fn share_groups(&self, image: &Image) -> impl Iterator<Item = LedGroup> {
+        let all = self
+            .partitions()
+            .into_iter()
+            .flat_map(|partition| partition.share_groups().into_iter().map(move |handle| (partition.clone(), handle)));
+        all.filter(|(_, handle)| image.groups.groups.contains_key(&handle.group))
+    }
 }

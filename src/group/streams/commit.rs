@@ -10,19 +10,23 @@ use highwater_metadata::group_change::{GroupHeader, GroupMember};
 impl Group {
     /// Starts a commit of the group's state. [`Group::committed`] handles its outcome.
     pub(super) fn write(&mut self) {
-        let header = GroupHeader::Streams {
-            epoch: self.epoch,
-            topology: self.topology_blobs.clone(),
-            targets_hash: self.pace.hash_to_store(self.targets_hash),
-            shutdown_by: self.shutdown_by.clone(),
-            is_whole: true,
-        };
+        let header = self.header();
         let stored = |id: &str| self.members.get(id).map(|member| GroupMember::Streams(member.stored.clone()));
         let (attempt, write) = self.draft.write(header, self.rebalance.clone(), stored);
         self.leavers.iter_mut().for_each(|leaver| leaver.is_written = true);
         (self.is_dirty, self.is_stored) = (false, true);
         (self.retry_at, self.writing) = (None, Some(attempt));
         self.effects.push(Effect::Commit { attempt, write });
+    }
+
+    pub(super) fn header(&self) -> GroupHeader {
+        GroupHeader::Streams {
+            epoch: self.epoch,
+            topology: self.topology_blobs.clone(),
+            targets_hash: self.pace.hash_to_store(self.targets_hash),
+            shutdown_by: self.shutdown_by.clone(),
+            is_whole: true,
+        }
     }
 
     /// Handles the outcome of a write. After a failure the members that waited for it are refused, and ask again. The

@@ -23,6 +23,7 @@ mod group;
 mod heartbeat;
 mod holders;
 mod member;
+mod memory;
 mod offset_access;
 pub mod plan;
 mod rebalance;

@@ -5,7 +5,7 @@ use crate::command::MetadataError;
 use crate::group_change::*;
 use crate::streams_group::Topology;
 use bytes::Bytes;
-use imbl::{OrdMap, Vector};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,8 +32,7 @@ pub struct Group {
     #[serde(deserialize_with = "persistent::map")]
     pub blobs: OrdMap<BlobId, Blob>,
     /// The newest last; at most [`HISTORY_MAX`].
-    #[serde(deserialize_with = "persistent::vector")]
-    pub history: Vector<Rebalance>,
+    pub history: Arc<[Rebalance]>,
 }
 
 impl Group {
@@ -57,7 +56,7 @@ pub struct Blob {
 
 impl Group {
     pub fn new(header: GroupHeader) -> Group {
-        Group { revision: 0, header, members: OrdMap::new(), blobs: OrdMap::new(), history: Vector::new() }
+        Group { revision: 0, header, members: OrdMap::new(), blobs: OrdMap::new(), history: Arc::default() }
     }
 
     /// Returns the group after a write. Refuses a write that names bytes the group does not have, or that gives a known
@@ -112,10 +111,15 @@ impl Group {
         if let Some(rebalance) = &write.rebalance
             && next.history.last() != Some(rebalance)
         {
-            next.history.push_back(rebalance.clone());
-            while next.history.len() > HISTORY_MAX {
-                next.history.pop_front();
-            }
+            let kept = &self.history[self.history.len().saturating_sub(HISTORY_MAX - 1)..];
+            next.history = kept.iter().chain([rebalance]).cloned().collect();
+        }
+        // An emptied map would keep its last node.
+        if next.members.is_empty() {
+            next.members = OrdMap::new();
+        }
+        if next.blobs.is_empty() {
+            next.blobs = OrdMap::new();
         }
         next.header = write.header.clone();
         next.revision = revision;

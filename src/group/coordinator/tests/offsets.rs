@@ -2,7 +2,6 @@
 
 use super::stage::*;
 use crate::error::GroupError;
-use crate::offsets::expirer::{Expirer, Pass};
 use crate::settings::Settings;
 use highwater_ids::LeaderEpoch;
 use highwater_platform::clock;
@@ -106,28 +105,27 @@ async fn expired_offsets_are_deleted_and_then_the_group() {
     let joined = stage.join("a", "").await.expect("joined");
     stage.groups.sync(sync(&joined.member, 1, &[])).await.expect("synced");
     stage.commit(&joined.member, 1, 42).await.expect("committed");
-    let mut expirer = Expirer::default();
-    assert_eq!(expirer.pass(&runtime, 100 * DAY_MS), Pass::Whole);
+    runtime.expire(100 * DAY_MS).await;
     assert_eq!(stage.fetched(true), Ok(Some(42)), "the group still has a member");
     stage.groups.leave("g", &[leaver(&joined.member)]).expect("there");
     until(|| stage.cluster.stored("g").is_some_and(|state| state.members.is_empty())).await;
 
     let emptied_ms = clock::wall_ms();
-    expirer.pass(&runtime, emptied_ms);
-    expirer.pass(&runtime, emptied_ms + 7 * DAY_MS - 60_000);
+    runtime.expire(emptied_ms).await;
+    runtime.expire(emptied_ms + 7 * DAY_MS - 60_000).await;
     assert_eq!(stage.fetched(true), Ok(Some(42)));
     let late_ms = emptied_ms + 7 * DAY_MS + 60_000;
-    expirer.pass(&runtime, late_ms);
+    runtime.expire(late_ms).await;
     until(|| stage.fetched(true) == Ok(None)).await;
-    expirer.pass(&runtime, late_ms + 1);
+    runtime.expire(late_ms + 1).await;
     until(|| stage.cluster.stored("g").is_none() && stage.groups.list().groups.is_empty()).await;
 
     // A group that never had members is removed in the same way.
     stage.commit("", -1, 7).await.expect("committed");
     let later_ms = clock::wall_ms() + 8 * DAY_MS;
-    expirer.pass(&runtime, later_ms);
+    runtime.expire(later_ms).await;
     until(|| stage.fetched(true) == Ok(None)).await;
-    expirer.pass(&runtime, later_ms + 1);
-    expirer.pass(&runtime, later_ms + 600_001);
+    runtime.expire(later_ms + 1).await;
+    runtime.expire(later_ms + 600_001).await;
     until(|| stage.groups.list().groups.is_empty()).await;
 }

@@ -4,7 +4,6 @@ use super::stage::*;
 use crate::consumer::requests::{JOIN, LEAVE};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError::{self, *};
-use crate::offsets::expirer::Expirer;
 use crate::share::requests::{Heartbeat, StateWrite};
 use crate::share::states::PartitionState;
 use highwater_config::topic::Durability;
@@ -178,16 +177,16 @@ async fn states_never_expire_but_go_with_their_topic() {
     let world = World::new().await;
     world.reset(4).await.unwrap();
     until(|| world.stage.cluster.stored("g").is_some()).await;
-    let (mut expirer, year_ms) = (Expirer::default(), 365 * 24 * 3_600_000);
-    let mut pass = |years: i64| expirer.pass(&world.groups.runtime, clock::wall_ms() + years * year_ms);
-    pass(0);
-    pass(1);
+    let year_ms = 365 * 24 * 3_600_000;
+    let pass = |years: i64| world.groups.runtime.expire(clock::wall_ms() + years * year_ms);
+    pass(0).await;
+    pass(1).await;
     assert_eq!(world.groups.overview("g").unwrap().offsets[0].2.offset, 4);
     world.stage.cluster.name_topic("t", Some(3));
     world.load().await;
     until(|| world.groups.share_states("g") == Ok(Vec::new())).await;
-    pass(2);
-    pass(3);
+    pass(2).await;
+    pass(3).await;
     until(|| world.stage.cluster.stored("g").is_none()).await;
 }
 

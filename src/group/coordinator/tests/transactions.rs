@@ -3,7 +3,6 @@
 use super::stage::*;
 use crate::consumer::requests::{Heartbeat, JOIN};
 use crate::error::GroupError;
-use crate::offsets::expirer::Expirer;
 use crate::offsets::requests::OffsetCommit;
 use futures::FutureExt;
 use highwater_config::topic::Durability;
@@ -84,9 +83,8 @@ async fn kafka_19163_a_group_with_offsets_in_an_open_transaction_is_neither_dele
         }
         world.send(7, commit("", -1, 2)).await.unwrap();
         for _coordinator in 0..2 {
-            let mut expirer = Expirer::default();
             for years in 1..4 {
-                expirer.pass(&world.stage.groups.runtime, clock::wall_ms() + years * YEAR_MS);
+                world.stage.groups.runtime.expire(clock::wall_ms() + years * YEAR_MS).await;
             }
             assert_eq!(world.stage.groups.delete("g").await, Err(GroupError::OpenTransaction));
             world.load().await;

@@ -1,6 +1,7 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
 use super::deposed::{leadership_of, unless_deposed};
+use super::memory;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -25,6 +26,8 @@ pub(crate) const BY_ID: i16 = 10;
 pub(crate) const BY_GROUP: i16 = 8;
 /// From this version on, members of the consumer protocol commit offsets (KIP-848).
 const WITH_EPOCHS: i16 = 9;
+/// The memory of a fetched offset with the longest metadata that is allowed by default.
+const FETCHED_OFFSET_BYTES_MAX: usize = 8 << 10;
 
 pub(crate) async fn commit(
     context: &RequestContext,
@@ -142,19 +145,35 @@ pub(crate) async fn fetch(
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, Uuid::nil(), topic.partition_indexes)).collect());
-        let outcome = fetch_group(context, &request.group_id, NO_MEMBER, topics, stable).await;
+        let checked = check_fetch(context, &request.group_id, NO_MEMBER, stable).await;
+        let _lease = memory::lease(fetched_bytes(context, &request.group_id, &topics)).await;
+        let outcome = fetch_group(context, &request.group_id, checked, topics, stable);
         return single_response(context.version, outcome);
     }
-    let mut groups = Vec::new();
+    // All waits come first, so that no response is held half built.
+    let (mut groups, mut bytes) = (Vec::new(), 0);
     for group in first_of_each(request.groups, |group| group.group_id.clone()) {
         let topics = group.topics.map(|topics| {
             topics.into_iter().map(|topic| (topic.name, topic.topic_id, topic.partition_indexes)).collect()
         });
         let member = (group.member_id.as_deref(), group.member_epoch);
-        let outcome = fetch_group(context, &group.group_id, member, topics, stable).await;
-        groups.push(group_response(context.version, group.group_id, outcome));
+        let checked = check_fetch(context, &group.group_id, member, stable).await;
+        bytes += fetched_bytes(context, &group.group_id, &topics);
+        groups.push((group.group_id, checked, topics));
     }
-    OffsetFetchResponse::default().with_groups(groups)
+    let _lease = memory::lease(bytes).await;
+    let groups = groups.into_iter().map(|(group, checked, topics)| {
+        let outcome = fetch_group(context, &group, checked, topics, stable);
+        group_response(context.version, group, outcome)
+    });
+    OffsetFetchResponse::default().with_groups(groups.collect())
+}
+
+/// Estimates the memory for one group's part of a response.
+fn fetched_bytes(context: &RequestContext, group: &str, asked: &Option<AskedTopics>) -> usize {
+    let all = context.services.groups.offsets_bytes(group);
+    let Some(asked) = asked else { return all };
+    all.min(asked.iter().map(|(.., partitions)| partitions.len() * FETCHED_OFFSET_BYTES_MAX).sum())
 }
 
 /// A member and its epoch, which requests carry from version 9 on (KIP-848).
@@ -166,13 +185,12 @@ type AskedTopics = Vec<(TopicName, Uuid, Vec<i32>)>;
 /// partition.
 type GroupOutcome = Result<Vec<FetchedTopic>, (GroupError, AskedTopics)>;
 
-async fn fetch_group(
+async fn check_fetch(
     context: &RequestContext,
     group: &str,
     (member, epoch): MemberEpoch<'_>,
-    asked: Option<AskedTopics>,
     stable: bool,
-) -> GroupOutcome {
+) -> Result<(), GroupError> {
     let groups = &context.services.groups;
     let leadership = leadership_of(context, group);
     let is_leader = async {
@@ -183,7 +201,18 @@ async fn fetch_group(
         groups.wait_for_current_offsets(group, stable, is_leader).await?;
         groups.check_offset_fetch(group, member, epoch)
     };
-    if let Err(error) = unless_deposed(context, group, checked).await {
+    unless_deposed(context, group, checked).await
+}
+
+fn fetch_group(
+    context: &RequestContext,
+    group: &str,
+    checked: Result<(), GroupError>,
+    asked: Option<AskedTopics>,
+    stable: bool,
+) -> GroupOutcome {
+    let groups = &context.services.groups;
+    if let Err(error) = checked {
         // librdkafka, and Java before 3.9, do not ask again after COORDINATOR_NOT_AVAILABLE. Kafka avoids it too.
         let error = if error == GroupError::NotAvailable { GroupError::NotCoordinator } else { error };
         return Err((error, asked.unwrap_or_default()));

@@ -1,6 +1,7 @@
 //! The start offsets of share groups for operators: Describe-, Alter- and DeleteShareGroupOffsets.
 
 use super::deposed::unless_deposed;
+use super::memory;
 use super::share_redrive;
 use crate::authorize::proof::Authorized;
 use crate::authorize::share_groups::redrive_in;
@@ -37,6 +38,8 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeShareGroupOffsetsRequest>,
 ) -> DescribeShareGroupOffsetsResponse {
+    let bytes = request.groups.iter().map(|asked| context.services.groups.offsets_bytes(&asked.group_id)).sum();
+    let _lease = memory::lease(bytes).await;
     let (coordinator, image) = (&context.services.groups, context.services.quorum.image());
     let mut found = Vec::new();
     for asked in first_of_each(request.groups, |asked| asked.group_id.clone()) {

@@ -79,7 +79,9 @@ async fn verify_and_commit(
 ) -> Result<(), i16> {
     let (services, version) = (&context.services, context.version);
     let code = |error| match error {
-        GroupError::Loading if version < KNOWS_LOADING => errors::group(&GroupError::NotAvailable),
+        GroupError::Loading | GroupError::Shortage(_) if version < KNOWS_LOADING => {
+            errors::group(&GroupError::NotAvailable)
+        }
         error => errors::group(&error),
     };
     let owners = scope.needs_owner().then_some(&services.state.producer_owners);

@@ -1,0 +1,107 @@
+//! Refuses new groups, members and offsets that the node has no memory for. Clients retry after each refusal.
+//!
+//! A request that adds nothing always passes, so a full coordinator goes on with rebalances and commits.
+
+use super::classic::requests::SyncGroup;
+use super::error::GroupError;
+use super::handle::GroupHandle;
+use super::machine::Machine;
+use super::offsets::committed::{Offsets, pending_bytes};
+use super::offsets::records::OffsetRecord;
+use super::offsets_partition::OffsetsPartition;
+use super::runtime::GroupRuntime;
+use super::settings::{AWAKE_GROUP_BYTES, MEMBER_BYTES};
+use highwater_metadata::coordinator_memory::{Claim, CoordinatorMemory};
+use std::sync::Arc;
+
+/// A member's subscription and its assignment may always grow to this size.
+const SMALL_BYTES: usize = 512;
+
+impl GroupRuntime {
+    /// Finds a group, or creates it. A new group also needs room in `positions`, where it will store its progress.
+    pub(crate) fn group_or_new(
+        &self,
+        partition: &OffsetsPartition,
+        group: &str,
+        positions: &CoordinatorMemory,
+    ) -> Result<Arc<GroupHandle>, GroupError> {
+        if let Some(handle) = partition.group(group)? {
+            return Ok(handle);
+        }
+        if self.is_crowded(partition) {
+            self.wake_sweeper.notify_one();
+        }
+        self.admit(AWAKE_GROUP_BYTES, Claim::New)?;
+        positions.admit(SMALL_BYTES, Claim::New, &self.image())?;
+        partition.group_or_new(group, self.settings.rules, self.timers.now())
+    }
+
+    /// Admits a request whose ids and subscription have `bytes`. Only a request that `joins` can add a member.
+    pub(crate) fn admit_member(
+        &self,
+        group: &str,
+        (member, instance): (&str, Option<&str>),
+        bytes: usize,
+        joins: bool,
+    ) -> Result<(), GroupError> {
+        if !joins && bytes <= SMALL_BYTES {
+            return Ok(());
+        }
+        let handle = self.partition_of(group)?.group(group)?;
+        let known = handle.as_ref().and_then(|handle| handle.lock().machine.member_bytes(member, instance));
+        // The image gets a copy of these bytes.
+        match known {
+            Some(known) if bytes > known.max(SMALL_BYTES) => self.admit(2 * (bytes - known), Claim::Growth),
+            None if joins => self.admit(MEMBER_BYTES + 2 * bytes, handle.map_or(Claim::New, |_| Claim::Addition)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Admits the assignment that the leader of a classic group sends.
+    pub(crate) fn admit_assignment(&self, machine: &Machine, sync: &SyncGroup) -> Result<(), GroupError> {
+        let Machine::Classic(group) = machine else { return Ok(()) };
+        let bytes: usize = sync.assignments.values().map(|assignment| assignment.len()).sum();
+        if bytes <= group.assigned_bytes().max(group.member_count() * SMALL_BYTES) {
+            return Ok(());
+        }
+        // Java's client gives up if a SyncGroup fails with the code of a shortage.
+        self.admit(2 * (bytes - group.assigned_bytes()), Claim::Growth).map_err(|_| GroupError::NotAvailable)
+    }
+
+    pub(crate) fn admit_offsets(
+        &self,
+        offsets: &Offsets,
+        commits: &[OffsetRecord],
+        is_transactional: bool,
+    ) -> Result<(), GroupError> {
+        let (memory, pending) = (&self.memory.offsets, self.memory.pending_bytes());
+        // Transactions may stay open for minutes, and must not hold up other commits.
+        let pending_max = memory.pool().capacity() / if is_transactional { 4 } else { 2 };
+        // One commit may exceed the bound, or a very large one would never find its turn.
+        if pending > pending_max || commits.iter().map(pending_bytes).sum::<usize>() > memory.pool().capacity() {
+            return Err(memory.pool().refuse().into());
+        }
+        match offsets.growth(commits) {
+            (0, _) => Ok(()),
+            (bytes, claim) => Ok(memory.admit(bytes, claim, &self.image())?),
+        }
+    }
+
+    /// Admits `bytes` more of groups and members.
+    pub(crate) fn admit(&self, bytes: usize, claim: Claim) -> Result<(), GroupError> {
+        if bytes == 0 || self.has_room(bytes, claim) { Ok(()) } else { Err(self.memory.groups.pool().refuse().into()) }
+    }
+
+    /// Tells whether the partition's unused groups must make room.
+    pub(crate) fn is_crowded(&self, partition: &OffsetsPartition) -> bool {
+        partition.group_count() > self.settings.rules.limits.groups || !self.has_room(AWAKE_GROUP_BYTES, Claim::Unused)
+    }
+
+    fn has_room(&self, bytes: usize, claim: Claim) -> bool {
+        let (memory, image) = (&self.memory.groups, self.image());
+        let in_image = memory.pool().used().saturating_sub(memory.held());
+        // Members reach the image only with their assignment, so many may be on their way.
+        let expected = memory.after_failover(self.memory.member_bytes(), &image);
+        memory.has_room(bytes, in_image.max(expected), claim, &image)
+    }
+}

@@ -1,0 +1,30 @@
+//! The memory of a group: its estimate, and the dormant form of an empty group.
+
+use super::group::Group;
+use crate::dormant::DormantGroup;
+
+/// The first nodes of a member's lists of partitions.
+const LISTS_BYTES: usize = 1_024;
+const OWNER_BYTES: usize = 88;
+/// A topic in the counts of partitions, or in the matches of a pattern.
+const TOPIC_BYTES: usize = 32;
+
+impl Group {
+    /// Returns the dormant form of an empty group; `None` while it has work left.
+    pub(crate) fn to_dormant(&self) -> Option<DormantGroup> {
+        let is_saved = self.is_stored && !self.is_dirty && self.writing.is_none() && self.draft.is_unchanged();
+        (is_saved && self.causes.is_none() && self.leavers.is_empty()).then(|| DormantGroup::new(self.header(), true))
+    }
+
+    /// Estimates the heap beyond the fixed sizes of a group and its members.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let topics = self.partition_counts.0.len() + self.patterns.values().map(|topics| topics.len()).sum::<usize>();
+        let members = self.members.len() * LISTS_BYTES + 2 * self.counted.description + self.counted.partition_lists;
+        members + self.owners.len() * OWNER_BYTES + topics * TOPIC_BYTES + self.draft.heap_bytes()
+    }
+
+    pub(crate) fn described_bytes(&self, id: &str, instance: Option<&str>) -> Option<usize> {
+        let id = instance.and_then(|instance| self.statics.get(instance)).map_or(id, String::as_str);
+        Some(self.members.get(id)?.counted.description)
+    }
+}
