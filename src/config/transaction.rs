@@ -14,6 +14,7 @@ configs! {
     /// The size of one transaction's list of partitions: 4 bytes for each, and the names of their topics.
     PARTITIONS_MAX_BYTES: usize = define("highwater.transaction.partitions.max.bytes", "262144", int(1_024, 786_432));
     /// Memory for the transactional ids of the whole cluster, about 300 bytes each. Beyond it idle ids expire early.
+    /// Unless it is set, the node's share of memory for transactions applies too.
     STATE_MAX_BYTES: usize = define("highwater.transaction.state.max.bytes", "1073741824", at_least(1_048_576));
     /// How often transactions are checked for their timeout (Kafka: 10000).
     TIMEOUT_CHECK_INTERVAL: Duration =

@@ -8,10 +8,12 @@ use super::producer_ids::ProducerIdSource;
 use super::settings::{BACKOFF, BATCHED_WAIT, COMPLETION_WAIT, ID_BYTES_MAX, Settings, VERIFICATION_WAIT};
 use super::state_partition::StatePartition;
 use super::types::{ConnectionNumber, End, PartitionName, Producer, Verification};
+use highwater_budget::Share;
 use highwater_client::batcher::Batcher;
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
+use highwater_metadata::coordinator_memory::CoordinatorMemory;
 use highwater_metadata::group_partition::{TRANSACTIONS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
@@ -54,8 +56,13 @@ impl Coordinator {
     /// leadership is missed.
     pub fn start(parts: CoordinatorParts) -> Coordinator {
         let (broker, peers) = (parts.config.node_id, Arc::new(Peers::of(parts.quorum.clone())));
+        let (settings, pool) = (Settings::of(&parts.config.kafka), highwater_budget::pool(Share::Transactions));
+        if settings.is_state_limit_set {
+            pool.fix_limit(settings.state_bytes_max);
+        }
         let shared = Arc::new(SharedParts {
-            settings: Settings::of(&parts.config.kafka),
+            settings,
+            memory: CoordinatorMemory::new(pool, TRANSACTIONS_TOPIC, broker),
             quorum: parts.quorum.clone(),
             producer_ids: ProducerIdSource::new(broker, parts.broker_epoch, parts.controller.clone(), parts.quorum),
             markers: MarkerSender::new(peers.clone()),

@@ -36,6 +36,8 @@ pub enum TransactionError {
     TooLarge,
     #[error("open transactions fill highwater.transaction.state.max.bytes; try again when some have ended")]
     TableFull,
+    #[error(transparent)]
+    Shortage(#[from] highwater_budget::Shortage),
     #[error("there is no such transactional id")]
     NotFound,
 }
@@ -54,6 +56,7 @@ impl TransactionError {
                 | UnknownPartition
                 | NotAttempted
                 | TableFull
+                | Shortage(_)
         )
     }
 

@@ -5,15 +5,18 @@
 //! ```
 
 use super::error::TransactionError;
+use super::loading::LoadedRecords;
 use super::machine::Transaction;
 use super::markers::{MarkerSender, Term};
 use super::producer_ids::ProducerIdSource;
-use super::settings::{BACKOFF, Settings};
+use super::settings::{ACTIVE_MS, BACKOFF, Settings};
 use super::state_partition::{Bounds, Environment, StatePartition};
 use super::table::Table;
 use super::types::{Counts, State};
 use futures::future::BoxFuture;
+use highwater_budget::Shortage;
 use highwater_ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
+use highwater_metadata::coordinator_memory::{Claim, CoordinatorMemory};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
@@ -36,6 +39,7 @@ use tokio::time::sleep;
 pub(crate) struct SharedParts {
     pub settings: Settings,
     pub quorum: Quorum,
+    pub memory: CoordinatorMemory,
     pub producer_ids: ProducerIdSource,
     pub markers: MarkerSender,
     /// Only the counts of ended transactions are kept here.
@@ -122,8 +126,11 @@ impl Leader {
     async fn lead(self: &Arc<Self>, loaded: &OnceLock<Arc<StatePartition>>, watcher: &Watcher) {
         let (table, settings) = (self.load().await, &self.shared.settings);
         let count = self.shared.quorum.image().topic(self.log.id.topic).map_or(1, |topic| topic.partitions.len());
-        let bounds =
-            Bounds { table_bytes: settings.state_bytes_max / count, partitions_bytes: settings.partitions_bytes_max };
+        let bounds = Bounds {
+            table_bytes: settings.state_bytes_max / count,
+            partitions_bytes: settings.partitions_bytes_max,
+            active_ms: settings.expiration_ms.min(ACTIVE_MS),
+        };
         let state = loaded.get_or_init(|| StatePartition::start(self.clone(), table, bounds));
         let commits = async {
             loop {
@@ -157,8 +164,8 @@ impl Leader {
     async fn load(&self) -> Table {
         let (partition, started) = (self.log.id.partition, clock::now());
         let table = loop {
-            match replay(&self.log, self.term.epoch, Table::default()).await {
-                Ok(table) => break table,
+            match replay(&self.log, self.term.epoch, LoadedRecords::default()).await {
+                Ok(loaded) => break loaded.into_table(),
                 Err(error) => logging::debug!(partition, %error, "cannot load transactions yet; trying again"),
             }
             sleep(BACKOFF.pause(u32::MAX)).await;
@@ -191,6 +198,19 @@ impl Environment for Leader {
                 Err(TransactionError::NotAvailable)
             }
         }
+    }
+
+    fn charge(&self, before: usize, after: usize) {
+        self.shared.memory.resize(before, after);
+    }
+
+    fn has_room(&self, bytes: usize, claim: Claim) -> bool {
+        self.shared.settings.is_state_limit_set
+            || self.shared.memory.has_room(bytes, 0, claim, &self.shared.quorum.image())
+    }
+
+    fn refuse(&self) -> Shortage {
+        self.shared.memory.pool().refuse()
     }
 
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>> {

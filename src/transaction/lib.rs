@@ -12,7 +12,7 @@
 //! | `machine` | the decisions for one transactional id; pure |
 //! | `table`, `records` | all ids of one partition of `__transaction_state`, in memory and in Kafka's format |
 //! | `state_partition` | performs the decisions: appends, waits, completes transactions |
-//! | `leadership` | loads and unloads state partitions, and gives them the real log and network |
+//! | `leadership`, `loading` | loads and unloads state partitions, and gives them the real log and network |
 //! | `coordinator`, `overview` | the methods that handlers call |
 //! | `markers`, `verification`, `messages` | requests to other brokers |
 //! | `hanging` | finds and aborts open transactions that no coordinator knows |
@@ -26,6 +26,7 @@ pub mod error;
 mod golden;
 pub mod hanging;
 mod leadership;
+mod loading;
 mod machine;
 mod markers;
 pub mod messages;

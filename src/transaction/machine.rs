@@ -123,6 +123,7 @@ impl Transaction {
         let mut partitions = [&self.partitions, added].concat();
         partitions.sort();
         partitions.dedup();
+        partitions.shrink_to_fit();
         let start_ms = if self.state == State::Ongoing { self.start_ms } else { now_ms };
         Ok(Step::Write(Transaction {
             state: State::Ongoing,

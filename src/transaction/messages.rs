@@ -13,7 +13,7 @@ pub fn code_of(error: TransactionError) -> ErrorCode {
     use TransactionError::*;
     match error {
         NotCoordinator | OldConnection => ErrorCode::NotCoordinator,
-        Loading | TableFull => ErrorCode::CoordinatorLoadInProgress,
+        Loading | TableFull | Shortage(_) => ErrorCode::CoordinatorLoadInProgress,
         NotAvailable | OldBrokers => ErrorCode::CoordinatorNotAvailable,
         Concurrent => ErrorCode::ConcurrentTransactions,
         Fenced => ErrorCode::ProducerFenced,

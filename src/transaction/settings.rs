@@ -12,6 +12,8 @@ pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
 /// The most ids that expire in one batch. Even with the longest ids it stays below a megabyte.
 pub(crate) const EXPIRED_AT_ONCE: usize = 25;
 
+/// A transactional id counts as active for so long after its last use.
+pub(crate) const ACTIVE_MS: i64 = 15 * 60_000;
 /// How long a request waits for its state record to be committed.
 pub(crate) const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client's request waits for the previous transaction to complete.
@@ -30,6 +32,8 @@ pub(crate) struct Settings {
     pub expiration_interval: Duration,
     /// Memory for all transactional ids of the cluster. Each state partition gets an equal share.
     pub state_bytes_max: usize,
+    /// That config is set, and takes the place of the node's share.
+    pub is_state_limit_set: bool,
     pub partitions_bytes_max: usize,
     pub topic: InternalTopic,
 }
@@ -42,6 +46,7 @@ impl Settings {
             expiration_ms: configs.get(transaction::ID_EXPIRATION_MS),
             expiration_interval: configs.get(transaction::EXPIRATION_CHECK_INTERVAL),
             state_bytes_max: configs.get(transaction::STATE_MAX_BYTES),
+            is_state_limit_set: configs.explicit(transaction::STATE_MAX_BYTES).is_some(),
             partitions_bytes_max: configs.get(transaction::PARTITIONS_MAX_BYTES),
             topic: InternalTopic {
                 name: TRANSACTIONS_TOPIC,

@@ -8,10 +8,12 @@ use super::error::TransactionError;
 use super::machine::{self, Decision, Given, Step, Transaction};
 use super::records;
 use super::settings::{BACKOFF, COMMIT_WAIT, EXPIRED_AT_ONCE};
-use super::table::{Entry, Table};
+use super::table::{Entry, ID_BYTES, Table, heap_bytes};
 use super::types::{ConnectionNumber, End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
+use highwater_budget::Shortage;
 use highwater_ids::{Offset, ProducerId};
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_records::validate::ValidBatches;
 use highwater_telemetry::limits;
 use parking_lot::Mutex;
@@ -20,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The clock, the log and the network. Golden scripts have their own.
+/// The clock, the log, the memory and the network. Golden scripts have their own.
 pub(crate) trait Environment: Send + Sync + 'static {
     /// Returns the time of the wall clock, which records store.
     fn now_ms(&self) -> i64;
@@ -28,6 +30,15 @@ pub(crate) trait Environment: Send + Sync + 'static {
     fn monotonic_ms(&self) -> i64;
     /// Appends without waiting, and returns the first record's offset. After an error nothing was appended.
     fn append(&self, batch: &ValidBatches) -> Result<Offset, TransactionError>;
+    /// Notes that the table's heap has changed its size.
+    fn charge(&self, before: usize, after: usize);
+
+    /// Tells whether the node has memory for `bytes` more.
+    fn has_room(&self, bytes: usize, claim: Claim) -> bool;
+
+    /// Counts and logs that a request is refused for lack of memory.
+    fn refuse(&self) -> Shortage;
+
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>>;
     /// Tells whether the id was handed out before the last recovery from a lost majority.
     fn is_from_before_recovery(&self, producer: ProducerId) -> bool;
@@ -41,6 +52,8 @@ pub(crate) struct Bounds {
     pub table_bytes: usize,
     /// The most bytes that the partitions of one transaction take in its record.
     pub partitions_bytes: usize,
+    /// An id that was used within this time is never forgotten because the node is short of memory.
+    pub active_ms: i64,
 }
 
 pub(crate) struct StatePartition {
@@ -58,6 +71,7 @@ impl StatePartition {
     /// Takes over a loaded table, and completes the transactions that the former coordinator had decided.
     pub(crate) fn start(environment: Arc<dyn Environment>, mut table: Table, bounds: Bounds) -> Arc<StatePartition> {
         table.date_loaded(environment.now_ms(), environment.monotonic_ms());
+        environment.charge(0, table.heap_bytes);
         let partition = Arc::new(StatePartition {
             environment,
             high_watermark: watch::Sender::new(table.end),
@@ -91,6 +105,7 @@ impl StatePartition {
         let decide = |table: &mut Table, given| {
             if table.get(id).is_none() {
                 self.make_room(table, id, self.bounds.table_bytes)?;
+                self.admit(table, id, ID_BYTES + id.len(), Claim::New)?;
             }
             machine::init(table.get(id).map(|entry| &entry.transaction), caller, timeout_ms, given)
         };
@@ -107,10 +122,14 @@ impl StatePartition {
         wait: Duration,
     ) -> Result<(), TransactionError> {
         let decide = |table: &mut Table, given: Given| {
-            let step = known(table, id)?.transaction.add(producer, partitions, given.now_ms)?;
+            let present = &known(table, id)?.transaction;
+            let step = present.add(producer, partitions, given.now_ms)?;
             if let Step::Write(next) = &step {
+                let claim = if present.state == State::Ongoing { Claim::Growth } else { Claim::Addition };
+                let bytes = heap_bytes(id, next).saturating_sub(heap_bytes(id, present));
                 self.check_size(id, next)?;
                 self.make_room(table, id, self.bounds.table_bytes.saturating_mul(2))?;
+                self.admit(table, id, bytes, claim)?;
             }
             table.note_connection(id, connection);
             Ok(step)
@@ -206,7 +225,7 @@ impl StatePartition {
                     continue;
                 }
                 let first = self.append(&tombstones)?;
-                (0..).zip(tombstones).for_each(|(place, (id, _))| table.apply(first + place, id, None));
+                (0..).zip(tombstones).for_each(|(place, (id, _))| self.apply(&mut table, first + place, id, None));
                 table.end
             };
             self.committed(end).await?;
@@ -229,12 +248,36 @@ impl StatePartition {
                 return Err(TransactionError::TableFull);
             };
             let (id, idle_ms) = (id.clone(), self.environment.now_ms().saturating_sub(entry.transaction.update_ms));
-            table.apply(self.append(&[(&id, None)])?, &id, None);
+            self.apply(table, self.append(&[(&id, None)])?, &id, None);
             limits::TRANSACTIONAL_IDS.note_refusal(format_args!(
                 "the transactional id {id:?} expires after {idle_ms} ms without use, because its coordinator is full"
             ));
         }
         Ok(())
+    }
+
+    /// Checks that the node has memory for `bytes` more. Ids that are no longer active expire to make room.
+    fn admit(&self, table: &mut Table, wanted: &str, bytes: usize, claim: Claim) -> Result<(), TransactionError> {
+        for _ in 0..EXPIRED_AT_ONCE {
+            if self.environment.has_room(bytes, claim) {
+                return Ok(());
+            }
+            let now_ms = self.environment.now_ms();
+            let oldest = table.finished().find(|(id, _)| ***id != *wanted);
+            let inactive = oldest.filter(|(_, entry)| entry.transaction.is_expired(now_ms, self.bounds.active_ms));
+            let Some(id) = inactive.map(|(id, _)| id.clone()) else { break };
+            self.apply(table, self.append(&[(&id, None)])?, &id, None);
+            limits::TRANSACTIONAL_IDS.note_refusal(format_args!(
+                "the idle transactional id {id:?} expires early, because the node's memory for such ids is used up"
+            ));
+        }
+        Err(self.environment.refuse().into())
+    }
+
+    fn apply(&self, table: &mut Table, offset: Offset, id: &str, transaction: Option<Transaction>) {
+        let before = table.heap_bytes;
+        table.apply(offset, id, transaction);
+        self.environment.charge(before, table.heap_bytes);
     }
 
     fn check_size(&self, id: &str, transaction: &Transaction) -> Result<(), TransactionError> {
@@ -310,7 +353,7 @@ impl StatePartition {
         self.complete_if_decided(id, &next, offset);
         let was_open = table.get(id).is_some_and(|entry| entry.transaction.state == State::Ongoing);
         let opens = next.state == State::Ongoing && !was_open;
-        table.apply(offset, id, Some(next));
+        self.apply(table, offset, id, Some(next));
         if opens {
             table.note_opened(id, self.environment.monotonic_ms());
         }
@@ -358,6 +401,12 @@ impl StatePartition {
             _ = is_retired.wait_for(|is_retired| *is_retired) => Err(TransactionError::NotCoordinator),
             outcome = work => Ok(outcome),
         }
+    }
+}
+
+impl Drop for StatePartition {
+    fn drop(&mut self) {
+        self.environment.charge(self.table.get_mut().heap_bytes, 0);
     }
 }
 

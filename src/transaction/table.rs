@@ -1,17 +1,17 @@
 //! The newest record of each transactional id in one partition of `__transaction_state`.
 
 use super::machine::Transaction;
-use super::records;
 use super::types::ConnectionNumber;
 use highwater_ids::Offset;
-use highwater_records::batch::batches;
-use highwater_records::record::Records;
-use highwater_replica::replay::Replayed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A coordinator writes no batch near this size.
-const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+/// The heap of an id without its text, in maps whose nodes are not full.
+pub(crate) const ID_BYTES: usize = 336;
+/// The heap of the task that completes a transaction, and of each partition with its copies in that task and in the
+/// markers. Both count from the transaction's start, so that it can always finish.
+const COMPLETION_BYTES: usize = 2_048;
+const PARTITION_BYTES: usize = 128;
 
 pub(crate) struct Entry {
     pub transaction: Transaction,
@@ -30,13 +30,31 @@ pub(crate) struct Table {
     unfinished: BTreeSet<Arc<str>>,
     /// All other ids, by the offset of their record. The first has been idle longest.
     finished: BTreeMap<Offset, Arc<str>>,
-    /// An estimate of the memory in use.
+    /// The size that counts against `highwater.transaction.state.max.bytes`.
     pub bytes: usize,
+    /// The sum of [`heap_bytes`].
+    pub heap_bytes: usize,
     /// The offset after the newest record.
     pub end: Offset,
 }
 
 impl Table {
+    /// Builds the table from the newest record of each id, in any order.
+    pub(crate) fn of(records: impl IntoIterator<Item = (Arc<str>, (Offset, Transaction))>, end: Offset) -> Table {
+        let entry = |(offset, transaction)| Entry { transaction, offset, connection: 0, opened_ms: 0 };
+        let entries: BTreeMap<_, _> = records.into_iter().map(|(id, record)| (id, entry(record))).collect();
+        let select =
+            |wanted: bool| entries.iter().filter(move |(_, entry)| entry.transaction.state.is_unfinished() == wanted);
+        Table {
+            unfinished: select(true).map(|(id, _)| id.clone()).collect(),
+            finished: select(false).map(|(id, entry)| (entry.offset, id.clone())).collect(),
+            bytes: entries.iter().map(|(id, entry)| bytes_of(id, &entry.transaction)).sum(),
+            heap_bytes: entries.iter().map(|(id, entry)| heap_bytes(id, &entry.transaction)).sum(),
+            entries,
+            end,
+        }
+    }
+
     /// Applies the record at `offset`. `None` is a tombstone.
     pub(crate) fn apply(&mut self, offset: Offset, id: &str, transaction: Option<Transaction>) {
         self.end = offset + 1;
@@ -44,10 +62,12 @@ impl Table {
         let old = self.entries.remove_entry(id);
         if let Some((_, entry)) = &old {
             self.bytes -= bytes_of(id, &entry.transaction);
+            self.heap_bytes -= heap_bytes(id, &entry.transaction);
             self.finished.remove(&entry.offset);
         }
         let Some(transaction) = transaction else { return };
         self.bytes += bytes_of(id, &transaction);
+        self.heap_bytes += heap_bytes(id, &transaction);
         let opened_ms = old.as_ref().map_or(0, |(_, entry)| entry.opened_ms);
         let (id, connection) = match old {
             Some((id, entry)) if entry.transaction.producer == transaction.producer => (id, entry.connection),
@@ -103,36 +123,13 @@ impl Table {
     pub(crate) fn finished(&self) -> impl Iterator<Item = (&Arc<str>, &Entry)> {
         self.finished.values().filter_map(|id| self.entries.get_key_value(id))
     }
-
-    /// Applies a batch. Returns `None` at the first record that cannot be read.
-    fn apply_batch(&mut self, from: Offset, batch: &[u8]) -> Option<()> {
-        for record in Records::open(batch, DECOMPRESSED_BYTES_MAX).ok()?.iter() {
-            let record = record.ok()?;
-            let transaction = match record.value {
-                Some(value) => Some(records::decode_value(value)?),
-                None => None,
-            };
-            if record.offset >= from {
-                self.apply(record.offset, records::decode_key(record.key?)?, transaction);
-            }
-        }
-        Some(())
-    }
 }
 
-impl Replayed for Table {
-    fn take(&mut self, from: Offset, chunk: &[u8]) -> Option<Offset> {
-        let mut next = None;
-        for batch in batches(chunk) {
-            let batch = batch.ok()?;
-            next = Some(batch.header.end_offset());
-            // Do not fail here: the same error would end every attempt to load the partition, on every node.
-            if !batch.header.is_control() && self.apply_batch(from, batch.of(chunk)).is_none() {
-                logging::error!(offset = %batch.header.base_offset, "skipping an unreadable batch of __transaction_state");
-            }
-        }
-        next
-    }
+/// Estimates the heap of an id with this record.
+pub(crate) fn heap_bytes(id: &str, transaction: &Transaction) -> usize {
+    let topics = transaction.partitions.chunk_by(|one, next| Arc::ptr_eq(&one.topic, &next.topic));
+    let partitions: usize = topics.map(|names| names[0].topic.len() + names.len() * PARTITION_BYTES).sum();
+    ID_BYTES + id.len() + usize::from(transaction.state.is_unfinished()) * COMPLETION_BYTES + partitions
 }
 
 fn bytes_of(id: &str, transaction: &Transaction) -> usize {

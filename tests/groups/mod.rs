@@ -15,7 +15,7 @@ mod faust;
 mod group_records;
 mod history;
 mod lag;
-mod limits;
+pub mod limits;
 mod member;
 mod mirror;
 mod registry;

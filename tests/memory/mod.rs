@@ -3,3 +3,4 @@
 mod crowds;
 mod features;
 mod logs;
+mod groups;

@@ -11,16 +11,20 @@
 //! | `wait MS` | advances the clock; idle ids expire after 10000 ms |
 //! | `jump MS` | moves only the wall clock, forward or back |
 //! | `id NAME` | chooses the transactional id; the partition has room for two |
+//! | `memory N` | limits the bytes for new ids; an id is active for 5000 ms |
 //! | `given P` | begins with this producer |
 
 use crate::error::TransactionError;
+use crate::loading::LoadedRecords;
 use crate::machine::{self, Given, Step, Transaction};
 use crate::records;
 use crate::state_partition::{Bounds, Environment, StatePartition};
 use crate::table::Table;
 use crate::types::{End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
+use highwater_budget::{Share, Shortage};
 use highwater_ids::{Offset, ProducerId};
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_records::record::Records;
 use highwater_records::validate::ValidBatches;
 use highwater_replica::replay::Replayed;
@@ -30,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::yield_now;
 
-const BOUNDS: Bounds = Bounds { table_bytes: 500, partitions_bytes: 25 };
+const BOUNDS: Bounds = Bounds { table_bytes: 500, partitions_bytes: 25, active_ms: 5_000 };
 const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -39,6 +43,9 @@ pub(crate) struct Outside {
     /// The lead of the wall clock.
     jumped_ms: i64,
     last_id: i64,
+    heap_bytes: usize,
+    /// The memory up to which new ids are admitted.
+    heap_bytes_max: Option<usize>,
     recovered_base: Option<i64>,
     held: BTreeSet<String>,
     /// Each batch, with the offset after it.
@@ -96,6 +103,20 @@ impl Environment for Mutex<Outside> {
         Ok(first)
     }
 
+    fn charge(&self, before: usize, after: usize) {
+        let mut outside = self.lock();
+        outside.heap_bytes = outside.heap_bytes + after - before;
+    }
+
+    fn has_room(&self, bytes: usize, claim: Claim) -> bool {
+        let outside = self.lock();
+        claim != Claim::New || outside.heap_bytes_max.is_none_or(|max| outside.heap_bytes + bytes <= max)
+    }
+
+    fn refuse(&self) -> Shortage {
+        Shortage { share: Share::Transactions, limit: 0 }
+    }
+
     fn unused_producer_id(&self) -> BoxFuture<'_, Option<ProducerId>> {
         let mut outside = self.lock();
         outside.last_id += 1;
@@ -136,6 +157,7 @@ impl World {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["hold", kind] => assert!(self.outside.lock().held.insert(kind.to_string())),
             ["release", kind] => assert!(self.outside.lock().held.remove(kind)),
+            ["memory", bytes] => self.outside.lock().heap_bytes_max = bytes.parse().ok(),
             ["id", id] => self.id = id.to_string(),
             ["die"] => self.take_over(false).await,
             ["die", "keeping"] => self.take_over(true).await,
@@ -190,7 +212,7 @@ impl World {
     async fn take_over(&mut self, keeps_all: bool) {
         self.state.retire();
         run_tasks().await;
-        let (mut outside, mut table) = (self.outside.lock(), Table::default());
+        let (mut outside, mut table) = (self.outside.lock(), LoadedRecords::default());
         let committed = outside.high_watermark;
         outside.log.retain(|(end, _)| keeps_all || *end <= committed);
         outside.high_watermark = outside.end();
@@ -199,7 +221,7 @@ impl World {
             assert_eq!(table.take(Offset::ZERO, batch), Some(*end));
         }
         drop(outside);
-        self.state = StatePartition::start(self.outside.clone(), table, BOUNDS);
+        self.state = StatePartition::start(self.outside.clone(), table.into_table(), BOUNDS);
     }
 }
 
