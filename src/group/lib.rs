@@ -71,6 +71,7 @@ mod offsets_partition;
 pub mod overview;
 pub mod pieces;
 mod removal;
+mod responses;
 mod revisions;
 mod runtime;
 mod settings;

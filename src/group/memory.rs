@@ -1,6 +1,6 @@
 //! Counts the memory of all groups that this broker coordinates. `admission.rs` decides by these counts.
 
-use highwater_budget::{Lease, Pool};
+use highwater_budget::{Lease, Pool, Portion, Share};
 use highwater_ids::BrokerId;
 use highwater_metadata::coordinator_memory::CoordinatorMemory;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
@@ -19,6 +19,7 @@ pub(crate) struct GroupMemory {
     pub groups: CoordinatorMemory,
     pub offsets: CoordinatorMemory,
     pub share_states: CoordinatorMemory,
+    pub responses: Portion,
     /// Offsets that wait for their replication or their transaction.
     pending: Mutex<Lease>,
     /// The size of all members. Bound: `highwater.group.memory.max.bytes`.
@@ -32,6 +33,7 @@ impl GroupMemory {
             groups: of(&pools.groups),
             offsets: of(&pools.offsets),
             share_states: of(&pools.queues),
+            responses: Portion::of(Share::Responses, 2),
             pending: Mutex::new(pools.offsets.charge(0)),
             member_bytes: AtomicUsize::new(0),
         })

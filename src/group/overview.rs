@@ -3,7 +3,6 @@
 use super::coordinator::Coordinator;
 use super::counts::Gauges;
 use super::error::GroupError;
-use super::handle::GroupHandle;
 use super::lag::Lags;
 use super::lag_watch::group_positions;
 use super::log_ends::{self, LogEnds, Question};
@@ -67,27 +66,6 @@ impl Coordinator {
             }
         }
         listing
-    }
-
-    /// Estimates the memory that a response with [`Coordinator::list`] takes while it is built and encoded.
-    pub fn listing_bytes(&self) -> usize {
-        self.runtime.memory.groups.held() / 2
-    }
-
-    /// Estimates the same for the description of a group.
-    pub fn description_bytes(&self, group: &str) -> usize {
-        self.known(group).map_or(0, |handle| 2 * handle.lock().machine.heap_bytes())
-    }
-
-    /// Estimates the same for all offsets of a group.
-    pub fn offsets_bytes(&self, group: &str) -> usize {
-        let Some(handle) = self.known(group) else { return 0 };
-        let state = handle.lock();
-        3 * (state.offsets.visible_bytes() + state.offsets.shares.heap_bytes())
-    }
-
-    fn known(&self, group: &str) -> Option<Arc<GroupHandle>> {
-        self.runtime.partition_of(group).ok()?.group(group).ok()?
     }
 
     /// Whether this broker is still loading some of its groups.

@@ -40,6 +40,8 @@ pub(crate) struct GroupRuntime {
     pub broker: BrokerId,
     pub settings: Settings,
     image: ImageSource,
+    /// Groups hold this between events. Each would otherwise keep another old image alive.
+    empty_image: Arc<Image>,
     pub(super) controller: Arc<dyn ControllerChannel>,
     pub(super) tokio: Handle,
     /// By partition number. Bound: the partitions of the offsets topic.
@@ -71,6 +73,7 @@ impl GroupRuntime {
             memory: GroupMemory::new(&settings.pools, broker),
             settings,
             image,
+            empty_image: Arc::default(),
             topic_creator: TopicCreator::new(controller.clone()),
             controller,
             tokio: Handle::current(),
@@ -161,6 +164,7 @@ impl GroupRuntime {
             state.used_ms = clock::wall_ms();
         }
         state.sleep_if_idle();
+        state.machine.use_image(|| self.empty_image.clone());
         self.reschedule(partition, handle, &mut state);
         drop(state);
         if follow_up.starts_commit {
@@ -174,8 +178,19 @@ impl GroupRuntime {
 
     /// Reads a group's state machine, which is woken for the moment if need be.
     pub(crate) fn inspect<T>(&self, handle: &GroupHandle, read: impl FnOnce(&Machine) -> T) -> T {
-        let state = handle.lock();
-        read(self.woken(handle, &state, self.timers.now()).as_ref().unwrap_or(&state.machine))
+        let mut state = handle.lock();
+        match self.woken(handle, &state, self.timers.now()) {
+            Some(machine) => read(&machine),
+            None => self.with_image(&mut state.machine, read),
+        }
+    }
+
+    /// Reads a state machine outside of an event, where it has no image.
+    pub(crate) fn with_image<T>(&self, machine: &mut Machine, read: impl FnOnce(&Machine) -> T) -> T {
+        machine.use_image(|| self.image());
+        let value = read(machine);
+        machine.use_image(|| self.empty_image.clone());
+        value
     }
 
     fn woken(&self, handle: &GroupHandle, state: &GroupState, now: Millis) -> Option<Machine> {

@@ -36,7 +36,9 @@ impl Coordinator {
                 GroupActivity::Standalone | GroupActivity::Empty { .. } | GroupActivity::Live { .. } => {}
             }
             let asked = wanted.iter().filter(|(_, partitions)| !partitions.is_empty()).map(|(topic, _)| &**topic);
-            let read: BTreeSet<&str> = asked.filter(|topic| reads(&state.machine, &activity, topic)).collect();
+            let read: BTreeSet<&str> = self.runtime.with_image(&mut state.machine, |machine| {
+                asked.filter(|topic| reads(machine, &activity, topic)).collect()
+            });
             let is_subscribed = |topic: &str| read.contains(topic);
             let outcome = |topic: &str| if is_subscribed(topic) { Err(GroupError::SubscribedToTopic) } else { Ok(()) };
             let deleted = wanted

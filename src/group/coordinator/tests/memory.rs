@@ -60,7 +60,7 @@ async fn an_empty_group_is_small_and_its_generations_go_on() {
 }
 
 #[tokio::test]
-async fn an_empty_consumer_group_holds_no_image() {
+async fn a_consumer_group_holds_no_image_and_its_epochs_go_on() {
     let stage = Stage::new().await;
     let beat = |epoch| Heartbeat {
         group: "g".into(),
@@ -72,8 +72,8 @@ async fn an_empty_consumer_group_holds_no_image() {
         ..Heartbeat::default()
     };
     let first = stage.groups.consumer_heartbeat(beat(JOIN)).await.unwrap().epoch;
-    stage.groups.consumer_heartbeat(beat(LEAVE)).await.unwrap();
     until(|| Arc::strong_count(&stage.groups.runtime.image()) == 2).await;
+    stage.groups.consumer_heartbeat(beat(LEAVE)).await.unwrap();
     assert!(stage.groups.describe_consumer("g").is_ok() && is_dormant(&stage));
     assert_eq!(stage.groups.consumer_heartbeat(beat(JOIN)).await.unwrap().epoch, first + 2);
 }

@@ -2,7 +2,6 @@
 //! DeleteGroups. `group::classic` makes the decisions; this file knows only the shapes of the versions.
 
 use super::deposed::{leadership_of, unless_deposed, withdraw_if_deposed};
-use super::memory;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -175,8 +174,8 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeGroupsRequest>,
 ) -> DescribeGroupsResponse {
-    let bytes = memory::of_descriptions(context, request.groups.iter().map(|group| group.as_str()));
-    let _lease = memory::lease(bytes).await;
+    let bytes = context.services.groups.description_bytes(request.groups.iter().map(|group| group.as_str()));
+    let _lease = context.services.groups.lease_response(bytes).await;
     let groups = first_of_each(request.groups, Clone::clone);
     let described = groups.into_iter().map(|group| {
         let outcome = context.services.groups.describe(&group);
@@ -226,7 +225,7 @@ pub(crate) async fn list(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ListGroupsRequest>,
 ) -> ListGroupsResponse {
-    let _lease = memory::lease(context.services.groups.listing_bytes()).await;
+    let _lease = context.services.groups.lease_listing().await;
     let lower = |filter: &[StrBytes]| filter.iter().map(|name| name.to_lowercase()).collect::<Vec<_>>();
     let states = lower(&request.states_filter);
     let types = lower(&request.types_filter);

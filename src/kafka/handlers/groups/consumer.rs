@@ -2,7 +2,6 @@
 //! `group::consumer` makes the decisions; this file knows only the shapes of the versions.
 
 use super::deposed::unless_deposed;
-use super::memory;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -101,8 +100,8 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ConsumerGroupDescribeRequest>,
 ) -> ConsumerGroupDescribeResponse {
-    let bytes = memory::of_descriptions(context, request.group_ids.iter().map(|group| group.as_str()));
-    let _lease = memory::lease(bytes).await;
+    let bytes = context.services.groups.description_bytes(request.group_ids.iter().map(|group| group.as_str()));
+    let _lease = context.services.groups.lease_response(bytes).await;
     let image = context.services.quorum.image();
     let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
     let groups = first_of_each(request.group_ids, Clone::clone);

@@ -5,7 +5,6 @@ pub(crate) mod classic;
 pub(crate) mod consumer;
 mod deposed;
 pub(crate) mod find_coordinator;
-mod memory;
 pub(crate) mod offset_delete;
 pub(crate) mod offsets;
 pub(crate) mod share;

@@ -1,7 +1,6 @@
 //! OffsetCommit and OffsetFetch: translates the shapes of the versions, and checks which topics exist.
 
 use super::deposed::{leadership_of, unless_deposed};
-use super::memory;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -146,7 +145,7 @@ pub(crate) async fn fetch(
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, Uuid::nil(), topic.partition_indexes)).collect());
         let checked = check_fetch(context, &request.group_id, NO_MEMBER, stable).await;
-        let _lease = memory::lease(fetched_bytes(context, &request.group_id, &topics)).await;
+        let _lease = context.services.groups.lease_response(fetched_bytes(context, &request.group_id, &topics)).await;
         let outcome = fetch_group(context, &request.group_id, checked, topics, stable);
         return single_response(context.version, outcome);
     }
@@ -161,7 +160,7 @@ pub(crate) async fn fetch(
         bytes += fetched_bytes(context, &group.group_id, &topics);
         groups.push((group.group_id, checked, topics));
     }
-    let _lease = memory::lease(bytes).await;
+    let _lease = context.services.groups.lease_response(bytes).await;
     let groups = groups.into_iter().map(|(group, checked, topics)| {
         let outcome = fetch_group(context, &group, checked, topics, stable);
         group_response(context.version, group, outcome)

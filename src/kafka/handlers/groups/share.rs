@@ -1,7 +1,6 @@
 //! The members of share groups on the wire: ShareGroupHeartbeat and ShareGroupDescribe.
 
 use super::deposed::unless_deposed;
-use super::memory;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
@@ -55,8 +54,8 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareGroupDescribeRequest>,
 ) -> ShareGroupDescribeResponse {
-    let bytes = memory::of_descriptions(context, request.group_ids.iter().map(|group| group.as_str()));
-    let _lease = memory::lease(bytes).await;
+    let bytes = context.services.groups.description_bytes(request.group_ids.iter().map(|group| group.as_str()));
+    let _lease = context.services.groups.lease_response(bytes).await;
     let image = context.services.quorum.image();
     let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
     let wants_redrive = request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);

@@ -1,7 +1,6 @@
 //! The start offsets of share groups for operators: Describe-, Alter- and DeleteShareGroupOffsets.
 
 use super::deposed::unless_deposed;
-use super::memory;
 use super::share_redrive;
 use crate::authorize::proof::Authorized;
 use crate::authorize::share_groups::redrive_in;
@@ -38,11 +37,12 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeShareGroupOffsetsRequest>,
 ) -> DescribeShareGroupOffsetsResponse {
-    let bytes = request.groups.iter().map(|asked| context.services.groups.offsets_bytes(&asked.group_id)).sum();
-    let _lease = memory::lease(bytes).await;
+    let groups = first_of_each(request.groups, |asked| asked.group_id.clone());
+    let bytes = groups.iter().map(|asked| context.services.groups.offsets_bytes(&asked.group_id)).sum();
+    let _lease = context.services.groups.lease_response(bytes).await;
     let (coordinator, image) = (&context.services.groups, context.services.quorum.image());
     let mut found = Vec::new();
-    for asked in first_of_each(request.groups, |asked| asked.group_id.clone()) {
+    for asked in groups {
         let mut group = DescribedGroup { group_id: asked.group_id.0, ..DescribedGroup::default() };
         let states: States = match coordinator.share_states(&group.group_id) {
             Ok(states) => states.into_iter().collect(),

@@ -4,7 +4,6 @@ use super::heartbeat::task_ids;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors;
-use crate::handlers::groups::memory;
 use crate::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
 use crate::repeated::first_of_each;
 use highwater_group::streams::Description;
@@ -20,8 +19,8 @@ pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<StreamsGroupDescribeRequest>,
 ) -> StreamsGroupDescribeResponse {
-    let bytes = memory::of_descriptions(context, request.group_ids.iter().map(|group| group.as_str()));
-    let _lease = memory::lease(bytes).await;
+    let bytes = context.services.groups.description_bytes(request.group_ids.iter().map(|group| group.as_str()));
+    let _lease = context.services.groups.lease_response(bytes).await;
     let authorized_operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
     let describe = |group_id: String| match context.services.groups.describe_streams(&group_id) {
         Err(error) => DescribedGroup::refused(group_id, errors::group(&error), error.to_string()),
