@@ -3,7 +3,7 @@
 
 use super::churn::{self, Churn};
 use super::measures::{Measures, SAMPLE_EVERY, process_field};
-use super::rules::hides_growth;
+use super::rules::spoils_measures;
 use crate::args::Args;
 use crate::chance::Random;
 use crate::checker::{self, Anomaly, Kind, Verdict};
@@ -132,7 +132,7 @@ impl Soak<'_> {
         let until = Instant::now() + FAULTS_PER_CYCLE.min(self.args.time);
         while Instant::now() < until {
             let mut round = plan::round(&mut self.chance, self.options);
-            round.steps.retain(|step| !hides_growth(&step.fault));
+            round.steps.retain(|step| !spoils_measures(&step.fault));
             driver.round(&round)?;
             ensure!(!driver.is_interrupted(), "interrupted");
         }

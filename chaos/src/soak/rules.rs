@@ -1,4 +1,4 @@
-//! The nodes' configs in a soak, and the faults that would hide growth.
+//! The nodes' configs in a soak, and the faults that would spoil its measures.
 
 use crate::cluster::layout::NodeId;
 use crate::faults::plan::Fault;
@@ -33,10 +33,11 @@ pub const SHORT_LIVES: [(&str, &str); 17] = [
     ("highwater.stray.retention.ms", "10000"),
 ];
 
-pub fn hides_growth(fault: &Fault) -> bool {
+pub fn spoils_measures(fault: &Fault) -> bool {
     match *fault {
-        Fault::Kill(node) | Fault::Term(node) | Fault::Truncate(node) | Fault::Flip(node) => node == OLDEST_NODE,
-        Fault::Wipe(node) => node == OLDEST_NODE || node == TIMED_NODE,
+        Fault::Kill(node) | Fault::Term(node) => node == OLDEST_NODE,
+        // A node keeps a damaged journal for its operator, which would look like growth.
+        Fault::Wipe(node) | Fault::Truncate(node) | Fault::Flip(node) => node == OLDEST_NODE || node == TIMED_NODE,
         _ => !fault.kind().fits_soak(),
     }
 }
