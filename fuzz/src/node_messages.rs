@@ -8,7 +8,7 @@ use highwater::metadata::image::Image;
 use highwater::metadata::image::layout::{decode_image, encode_image};
 use highwater::metadata::intent::{Intent, IntentAnswer};
 use highwater::metadata::raft::election_state::{PreVote, PreVoteAnswer};
-use highwater::metadata::raft::types::{RaftNodeId, Types, decode_message, encode_message};
+use highwater::metadata::raft::types::{RaftNodeId, RaftTypes, decode_message, encode_message};
 use highwater::wire::compaction::{FollowerCompaction, LeaderCompaction};
 use highwater::wire::markers::{self, MarkerFacts};
 use kafka_protocol::messages::fetch_request::FetchPartition;
@@ -26,11 +26,11 @@ const DECODERS: &[fn(&[u8]) -> bool] = &[
     message::<Intent>,
     message::<IntentAnswer>,
     message::<BrokerRegistration>,
-    message::<AppendEntriesRequest<Types>>,
+    message::<AppendEntriesRequest<RaftTypes>>,
     message::<AppendEntriesResponse<RaftNodeId>>,
     message::<VoteRequest<RaftNodeId>>,
     message::<VoteResponse<RaftNodeId>>,
-    message::<InstallSnapshotRequest<Types>>,
+    message::<InstallSnapshotRequest<RaftTypes>>,
     message::<PreVote>,
     message::<PreVoteAnswer>,
 ];

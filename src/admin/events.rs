@@ -10,7 +10,7 @@ use highwater_admin_context::errors::{self, Reply};
 use highwater_ids::RaftIndex;
 use highwater_metadata::event::{Event, IndexedEvent};
 use highwater_metadata::quorum::Quorum;
-use highwater_metadata::update::Update;
+use highwater_metadata::update::{Update, Updates};
 use highwater_platform::stop::stopped;
 use highwater_proto::admin::events_server::Events;
 use highwater_proto::admin::{WatchRequest, WatchResponse};
@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Request, Response, Status};
@@ -137,7 +137,7 @@ impl Cursor {
 /// The stream of one watcher.
 struct WatcherStream {
     quorum: Quorum,
-    updates: broadcast::Receiver<Update>,
+    updates: Updates,
     cursor: Cursor,
     pending: VecDeque<WatchResponse>,
     ticks: Interval,

@@ -67,9 +67,17 @@ pub fn never_sent(status: &Status) -> bool {
 
 /// Tells whether the peer's host has responded that no process listens on the port.
 pub fn is_connection_refused(status: &Status) -> bool {
-    let causes = std::iter::successors(status.source(), |&error| error.source());
-    let mut failures = causes.filter_map(|error| error.downcast_ref::<io::Error>());
-    failures.any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    io_errors(status).any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Tells whether this process lacked a descriptor or memory for the call. That says nothing about the peer.
+pub fn is_own_shortage(status: &Status) -> bool {
+    io_errors(status).any(highwater_platform::disk::is_transient)
+}
+
+fn io_errors(status: &Status) -> impl Iterator<Item = &io::Error> {
+    std::iter::successors(status.source(), |&error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
 }
 
 #[cfg(test)]

@@ -4,12 +4,13 @@ use super::confirmation::{CONFIRMATION_WAIT, Change, Confirmation};
 use super::node::ClusterMember;
 use super::split;
 use super::states::LocalReplicas;
+use highwater_budget::{Lease, Pool, Share};
 use highwater_client::peers;
 use highwater_controller::controller::Controller;
 use highwater_controller::error::{ControllerError, PROPOSE_TIMEOUT};
 use highwater_ids::RaftIndex;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
-use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message};
+use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message, encoded_size};
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
 use highwater_platform::tls::grpc::ChannelPool;
@@ -19,12 +20,17 @@ use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// Wait between two attempts while there is no controller.
 const BACK_OFF: Duration = Duration::from_millis(20);
 /// Time for which a replaced controller may still answer an earlier request. The round trip is added.
 const REPLACED_GRACE: Duration = Duration::from_millis(200);
+
+/// The most intents of clients that one node has under way. Further ones wait with their requests.
+const CLIENT_INTENTS_MAX: usize = 64;
+/// The most bytes of those intents, unless one alone is larger. They are copied several times on their way.
+const CLIENT_BYTES_MAX: usize = 1 << 20;
 
 /// Outcome of one attempt.
 #[derive(Debug, Clone, PartialEq)]
@@ -107,6 +113,25 @@ fn is_idempotent(intent: &Intent) -> bool {
     }
 }
 
+/// Tells whether clients can cause many such intents. The others, such as ISR changes, never wait behind them.
+fn is_of_clients(intent: &Intent) -> bool {
+    matches!(
+        intent,
+        Intent::CreateTopics { .. }
+            | Intent::DeleteTopics { .. }
+            | Intent::CreatePartitions { .. }
+            | Intent::SetConfigs { .. }
+            | Intent::ChangeGroups(_)
+            | Intent::ChangeAccess(_)
+            | Intent::ChangeSchemas(_)
+            | Intent::AlterReassignments { .. }
+            | Intent::ElectPreferred { .. }
+            | Intent::CreateMirrorTopics { .. }
+            | Intent::GrowMirrorTopics { .. }
+            | Intent::CommitTier { .. }
+    )
+}
+
 /// The channel to the controller. Cheap to clone. It works on the control runtime, so that data load does not starve
 /// it.
 #[derive(Clone)]
@@ -119,7 +144,10 @@ struct Inner {
     node: ClusterMember,
     controller: Arc<Controller>,
     replicas: LocalReplicas,
-    pool: ChannelPool,
+    /// The intents of clients have connections of their own.
+    clients_pool: ChannelPool,
+    urgent_pool: ChannelPool,
+    clients_bytes: Arc<Pool>,
     stop: watch::Receiver<bool>,
 }
 
@@ -132,21 +160,46 @@ impl Channel {
         runtime: Handle,
         stop: watch::Receiver<bool>,
     ) -> Channel {
-        let pool = peers::pool(node.quorum.connector());
-        Channel { inner: Arc::new(Inner { node, controller, replicas, pool, stop }), runtime }
+        let [clients_pool, urgent_pool] = [(); 2].map(|()| peers::pool(node.quorum.connector()));
+        let clients_bytes = Pool::new(Share::Raft, CLIENT_BYTES_MAX);
+        let inner = Arc::new(Inner { node, controller, replicas, clients_pool, urgent_pool, clients_bytes, stop });
+        Channel { inner, runtime }
+    }
+
+    fn start(&self, intent: Intent, lease: Lease, timeout: Duration) -> SubmitFuture<'_> {
+        let inner = self.inner.clone();
+        let work = self.runtime.spawn(async move { inner.submit(intent, lease, timeout).await });
+        Box::pin(async move { work.await.unwrap_or(Err(SubmitError::Stopping)) })
     }
 }
 
 impl ControllerChannel for Channel {
     fn submit(&self, intent: Intent, timeout: Duration) -> SubmitFuture<'_> {
-        let inner = self.inner.clone();
-        let work = self.runtime.spawn(async move { inner.submit(intent, timeout).await });
-        Box::pin(async move { work.await.unwrap_or(Err(SubmitError::Stopping)) })
+        let size = || (encoded_size(&intent).unwrap_or_default() as usize).max(CLIENT_BYTES_MAX / CLIENT_INTENTS_MAX);
+        let (bytes, deadline) = (if is_of_clients(&intent) { size() } else { 0 }, clock::now() + timeout);
+        if let Some(lease) = self.inner.clients_bytes.try_lease(bytes) {
+            return self.start(intent, lease, timeout);
+        }
+        // The wait has a task of its own, because a caller that does not poll would hold up all behind it. The task ends
+        // with the caller.
+        let (channel, (mut caller, outcome)) = (self.clone(), oneshot::channel());
+        self.runtime.spawn(async move {
+            let lease = tokio::select! {
+                () = caller.closed() => return,
+                lease = tokio::time::timeout(timeout, channel.inner.clients_bytes.lease(bytes)) => lease,
+            };
+            let result = match lease {
+                Ok(lease) => channel.start(intent, lease, left(deadline)).await,
+                Err(_) => Err(SubmitError::Timeout(timeout)),
+            };
+            let _ = caller.send(result);
+        });
+        Box::pin(async move { outcome.await.unwrap_or(Err(SubmitError::Stopping)) })
     }
 }
 
 impl Inner {
-    async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+    async fn submit(&self, intent: Intent, lease: Lease, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
         let (change, deadline) = (Change::of(&intent), clock::now() + timeout);
         // The controller checks this too, but one of an older release does not.
         intent.feature().map_or(Ok(()), |feature| self.node.quorum.image().require(feature))?;
@@ -155,12 +208,13 @@ impl Inner {
             () = stopped(&mut stop) => return Err(SubmitError::Stopping),
             result = self.submit_parts(intent, timeout) => result?,
         };
+        drop(lease);
         if let Some(change) = change {
             // The client must get its response before its own timeout.
             let wait =
                 if change == Change::Access { CONFIRMATION_WAIT } else { CONFIRMATION_WAIT.min(left(deadline) / 2) };
             let confirmation =
-                Confirmation { node: &self.node, replicas: &self.replicas, pool: &self.pool, change, index };
+                Confirmation { node: &self.node, replicas: &self.replicas, pool: &self.clients_pool, change, index };
             tokio::select! {
                 () = stopped(&mut stop) => {}
                 () = confirmation.wait_for_brokers(wait) => {}
@@ -236,7 +290,8 @@ impl Inner {
     }
 
     async fn attempt_remote(&self, intent: &Intent, leader: RaftNodeId, address: &str) -> Attempt {
-        let (mut client, intent) = match (peers::pooled_client(&self.pool, address), encode_message(intent)) {
+        let pool = if is_of_clients(intent) { &self.clients_pool } else { &self.urgent_pool };
+        let (mut client, intent) = match (peers::pooled_client(pool, address), encode_message(intent)) {
             (Ok(client), Ok(intent)) => (client, intent),
             (Err(status), _) => return Attempt::Refused(grpc_error::reason(&status)),
             (_, Err(error)) => return Attempt::Refused(error.to_string()),
@@ -245,11 +300,11 @@ impl Inner {
         let answer = tokio::select! {
             answer = client.submit(request) => answer,
             () = self.replaced(leader) => {
-                self.pool.forget(address);
+                pool.forget(address);
                 return Attempt::Unknown(format!("controller {leader} was replaced before it answered"));
             }
             () = tokio::time::sleep(PROPOSE_TIMEOUT + Duration::from_secs(1)) => {
-                self.pool.forget(address);
+                pool.forget(address);
                 return Attempt::Unknown(format!("controller {leader} at {address} does not answer"));
             }
         };
@@ -265,7 +320,7 @@ impl Inner {
                 None => Attempt::Refused(format!("controller {leader} answered in a way this version does not know")),
             },
             Err(status) => {
-                self.pool.forget(address);
+                pool.forget(address);
                 match status.code() {
                     _ if peers::never_sent(&status) => Attempt::NoEffect,
                     // These errors are returned before the controller handles the intent.

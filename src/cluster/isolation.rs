@@ -105,7 +105,7 @@ impl IsolationWatch {
                 Ok(other) if other.applied_index > image.index.0 && other.fenced_brokers.contains(&me.0) => {
                     survey.witness = Some(node);
                 }
-                Err(status) if !peers::is_connection_refused(&status) => {
+                Err(status) if !peers::is_connection_refused(&status) && !peers::is_own_shortage(&status) => {
                     survey.silent.insert(node);
                 }
                 Ok(_) | Err(_) => {}

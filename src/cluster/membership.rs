@@ -73,7 +73,10 @@ pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
         let status = node.quorum.status();
         for (old, new) in replacements(&status).into_iter().chain(former_voters(&status)) {
             let at_new = peers::describe(node.quorum.connector(), &new.address, node.cluster.text()).await.ok();
-            let at_old = peers::describe(node.quorum.connector(), &old.address, node.cluster.text()).await.ok();
+            let at_old = match peers::describe(node.quorum.connector(), &old.address, node.cluster.text()).await {
+                Err(status) if peers::is_own_shortage(&status) => continue,
+                described => described.ok(),
+            };
             if is_replaced(old.node, new.node, at_new.as_ref(), at_old.as_ref()) {
                 let pair = (old.node, new.node, old.voter);
                 still.insert(pair, seen.get(&pair).copied().unwrap_or(0) + 1);

@@ -5,13 +5,16 @@ use super::recovery::recoverer::Recoverer;
 use super::recovery::service::RecoveryService;
 use super::service::ClusterService;
 use super::sessions::Sessions;
+use futures::StreamExt;
 use highwater_client::peers::CALL_BYTES_MAX;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
 use highwater_metadata::raft::server::RaftService;
 use highwater_platform::network::TcpListener;
+use highwater_platform::process;
 use highwater_platform::stop::stopped;
 use highwater_platform::tls::acceptor::Acceptor;
+use highwater_platform::tls::connections::{ConnectionInfo, Connections};
 use highwater_platform::tls::grpc;
 use highwater_proto::cluster::cluster_server::ClusterServer;
 use std::net::SocketAddr;
@@ -19,12 +22,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
+use tonic::{Request, Status};
 
 /// Calls that callers may reset before this node has accepted them. Above this number h2 closes the connection, with
 /// all other calls on it. A caller that gives up resets its call, so a busy second can exceed h2's default of 20. Peers
 /// are trusted.
 const RESETS_MAX: usize = 10_000;
+
+/// Returns how many connections may be open that have made no call of a node. A further one displaces the oldest. They
+/// have no deadline, because each voter keeps such a connection to its leader.
+fn strangers_max() -> usize {
+    process::open_files_limit().map_or(u64::MAX, |limit| limit / 64).clamp(16, 256) as usize
+}
+
+fn confirm_connection(request: Request<()>) -> Result<Request<()>, Status> {
+    if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
+        connection.confirm();
+    }
+    Ok(request)
+}
 
 fn builder() -> Server {
     Server::builder()
@@ -59,10 +77,20 @@ pub fn start(
     let cluster = ClusterServer::new(ClusterService::new(node, controller, sessions, replicas, format))
         .max_decoding_message_size(CALL_BYTES_MAX)
         .max_encoding_message_size(CALL_BYTES_MAX);
-    let incoming = grpc::incoming(listener, acceptor)?;
-    let recovery = RecoveryService::server(recoverer);
-    let serving =
-        builder().add_service(raft.server()).add_service(cluster).add_service(recovery).serve_with_incoming(incoming);
+    let connections = Connections::with_pending_max(strangers_max());
+    let incoming = grpc::incoming(listener, acceptor.with_handshakes_max(strangers_max()))?.then(move |stream| {
+        let admitted = stream.and_then(|stream| connections.admit(stream.peer(), stream));
+        async move {
+            // A displaced connection closes only when its task runs.
+            tokio::task::yield_now().await;
+            admitted
+        }
+    });
+    let serving = builder()
+        .add_service(InterceptedService::new(raft.server(), confirm_connection))
+        .add_service(InterceptedService::new(cluster, confirm_connection))
+        .add_service(InterceptedService::new(RecoveryService::server(recoverer), confirm_connection))
+        .serve_with_incoming(incoming);
     let mut stop = stop;
     let task = tokio::spawn(async move {
         tokio::select! {

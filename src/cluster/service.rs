@@ -17,7 +17,7 @@ use highwater_metadata::intent::Intent;
 use highwater_metadata::levels::{self, Level};
 use highwater_metadata::raft::types::{decode_message, encode_message};
 use highwater_platform::clock;
-use highwater_platform::tls::stream::Peer;
+use highwater_platform::tls::connections::ConnectionInfo;
 use highwater_proto::cluster::*;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -156,7 +156,7 @@ impl cluster_server::Cluster for ClusterService {
     type SessionStream = ReceiverStream<Result<HeartbeatAnswer, Status>>;
 
     async fn session(&self, request: Request<Streaming<Heartbeat>>) -> Result<Response<Self::SessionStream>, Status> {
-        let peer = request.extensions().get::<Peer>().map(|peer| peer.address);
+        let peer = request.extensions().get::<ConnectionInfo>().map(|connection| connection.peer.address);
         let mut inbound = request.into_inner();
         let connection = self.connections.fetch_add(1, Ordering::Relaxed);
         let (node, sessions, agreement) = (self.node.clone(), self.sessions.clone(), self.agreement.clone());

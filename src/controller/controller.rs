@@ -3,6 +3,7 @@
 use super::assignments::TopicDefaults;
 use super::balance::balancer::Balancer;
 use super::balance::by_hand::PlacedByHand;
+use super::capacity::Capacity;
 use super::election;
 use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::fitness::Fitness;
@@ -49,6 +50,7 @@ pub struct Controller {
     replicas: Arc<dyn ReplicaStates>,
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,
+    capacity: Capacity,
     /// Written while the level changes, and read while a node is admitted.
     pub(super) level_change: tokio::sync::RwLock<()>,
     pub balancer: Balancer,
@@ -64,6 +66,7 @@ impl Controller {
             replicas,
             loads: Mutex::new(None),
             voter_changes: VoterChanges::default(),
+            capacity: Capacity::default(),
             level_change: Default::default(),
             balancer,
             fitness: Fitness::default(),
@@ -190,7 +193,9 @@ impl Controller {
             Intent::ChangeSchemas(encoded) => {
                 let change =
                     SchemasChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
-                let (index, answer) = self.propose(change::Kind::Schemas(change).into()).await?;
+                let command = Command::from(change::Kind::Schemas(change));
+                let _room = self.capacity.admit(&self.quorum, &command).await?;
+                let (index, answer) = self.propose(command).await?;
                 Ok((index, one_result(answer)))
             }
             Intent::Barrier => self.barrier().await.map(|index| (index, IntentAnswer::Barrier(index))),
@@ -317,7 +322,13 @@ impl Controller {
     ) -> Result<(RaftIndex, Vec<Result<T, IntentError>>), ControllerError> {
         let mut index = image.index;
         let mut answers = Vec::with_capacity(plan.commands.len());
-        for (number, command) in std::mem::take(&mut plan.commands).into_iter().enumerate() {
+        let mut admitted = Vec::with_capacity(plan.commands.len());
+        for command in std::mem::take(&mut plan.commands) {
+            // The loads count the replicas of this plan already.
+            let room = self.capacity.admit(&self.quorum, &command).await.inspect_err(|_| *self.loads.lock() = None)?;
+            admitted.push((command, room));
+        }
+        for (number, (command, _room)) in admitted.into_iter().enumerate() {
             let (at, answer) = self.propose(command).await.map_err(|error| unknown_if_committed(error, number))?;
             index = at;
             answers.push(answer);

@@ -29,6 +29,8 @@
 //!                                └→ replica_states: asks brokers how long their logs are
 //! ```
 //!
+//! `capacity` refuses plans that would not fit into the memory of a node.
+//!
 //! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes.
 //!
 //! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
@@ -41,6 +43,7 @@ mod access;
 mod assignments;
 pub mod balance;
 pub mod bucket;
+mod capacity;
 mod client_metrics;
 mod configs;
 #[allow(clippy::module_inception, reason = "the room's main noun")]

@@ -4,13 +4,13 @@
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
 use highwater_metadata::event::Event;
-use highwater_metadata::update::Update;
+use highwater_metadata::update::Updates;
 use std::sync::{Arc, Weak};
 use tokio::sync::broadcast;
 
 impl GroupRuntime {
     /// Follows changes of topics until the metadata stops.
-    pub(crate) async fn follow_topics(weak: Weak<GroupRuntime>, mut updates: broadcast::Receiver<Update>) {
+    pub(crate) async fn follow_topics(weak: Weak<GroupRuntime>, mut updates: Updates) {
         loop {
             let update = updates.recv().await;
             let Some(runtime) = weak.upgrade() else { return };

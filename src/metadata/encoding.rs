@@ -3,7 +3,7 @@
 use bincode::Options;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 /// The first byte of everything encoded. A later format gets another number, and this one stays readable.
 pub(super) const VERSION: u8 = 1;
@@ -53,6 +53,27 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], bound: usize) -> Result<T, Code
         None => Err(CodecError::Empty),
         Some((&VERSION, body)) => options().deserialize(body).map_err(|e| CodecError::Malformed(e.to_string())),
         Some((&version, _)) => Err(CodecError::UnknownVersion(version)),
+    }
+}
+
+/// As [`encode`], without holding all bytes in memory.
+pub(crate) fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut dyn Write) -> io::Result<()> {
+    into.write_all(&[VERSION])?;
+    options().serialize_into(into, value).map_err(|error| match *error {
+        bincode::ErrorKind::Io(error) => error,
+        other => io::Error::other(other),
+    })
+}
+
+/// Decodes the value with which `from` begins. It reads, and reserves memory for, at most `bound` bytes.
+pub(crate) fn decode_from<T: DeserializeOwned>(from: &mut dyn Read, bound: u64) -> Result<T, CodecError> {
+    let mut version = [0];
+    from.read_exact(&mut version).map_err(|_| CodecError::Empty)?;
+    match version {
+        [VERSION] => {
+            options().with_limit(bound).deserialize_from(from).map_err(|e| CodecError::Malformed(e.to_string()))
+        }
+        [version] => Err(CodecError::UnknownVersion(version)),
     }
 }
 

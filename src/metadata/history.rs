@@ -1,5 +1,6 @@
 //! The kept history of events, for Watch: resumable from a Raft index, bounded.
 
+use super::encoding::encoded_size;
 use super::event::{Event, IndexedEvent};
 use highwater_ids::RaftIndex;
 use std::collections::VecDeque;
@@ -14,16 +15,21 @@ pub struct HistoryGone {
     pub oldest: RaftIndex,
 }
 
-/// The newest [`EVENTS_MAX`] events.
+/// The newest events, within [`EVENTS_MAX`] and a number of bytes.
 ///
 /// Invariant: `events` is ordered by index, and every event after `complete_from` is in it.
-#[derive(Default)]
 pub(crate) struct History {
     events: VecDeque<IndexedEvent>,
     complete_from: RaftIndex,
+    pub bytes: usize,
+    bytes_max: usize,
 }
 
 impl History {
+    pub(crate) fn new(bytes_max: usize) -> History {
+        History { events: VecDeque::new(), complete_from: RaftIndex(0), bytes: 0, bytes_max }
+    }
+
     /// Events after `index`.
     pub(crate) fn since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
         if index < self.complete_from {
@@ -39,19 +45,24 @@ impl History {
     }
 
     pub(super) fn push(&mut self, event: IndexedEvent) {
-        if self.events.len() == EVENTS_MAX
+        self.bytes += bytes_of(&event);
+        while (self.events.len() == EVENTS_MAX || self.bytes > self.bytes_max)
             && let Some(gone) = self.events.pop_front()
         {
             self.complete_from = self.complete_from.max(gone.index);
+            self.bytes -= bytes_of(&gone);
         }
         self.events.push_back(event);
     }
 
     /// Starts anew after a snapshot, because the events that led to it are not known.
     pub(super) fn restart_at(&mut self, index: RaftIndex) {
-        self.events.clear();
-        self.complete_from = index;
+        *self = History { complete_from: index, ..History::new(self.bytes_max) };
     }
+}
+
+fn bytes_of(indexed: &IndexedEvent) -> usize {
+    size_of::<IndexedEvent>() + encoded_size(&indexed.event).unwrap_or_default() as usize
 }
 
 #[cfg(test)]
@@ -66,7 +77,7 @@ mod tests {
 
     #[test]
     fn resumes_after_an_index() {
-        let mut history = History::default();
+        let mut history = History::new(usize::MAX);
         for index in [3, 3, 5] {
             history.push(event(index));
         }
@@ -77,7 +88,7 @@ mod tests {
 
     #[test]
     fn says_what_is_gone() {
-        let mut history = History::default();
+        let mut history = History::new(usize::MAX);
         let count = EVENTS_MAX as u64;
         (1..=count + 10).for_each(|index| history.push(event(index)));
         assert_eq!(history.since(RaftIndex(9)), Err(HistoryGone { oldest: RaftIndex(10) }));
@@ -86,5 +97,15 @@ mod tests {
         history.restart_at(RaftIndex(count + 50));
         assert_eq!(history.since(RaftIndex(count)), Err(HistoryGone { oldest: RaftIndex(count + 50) }));
         assert_eq!(history.since(RaftIndex(count + 50)), Ok(vec![]));
+    }
+
+    #[test]
+    fn long_names_leave_room_for_fewer_events() {
+        let mut history = History::new(100_000);
+        for index in 1..=10 {
+            let event = Event::GroupChanged { group: "g".repeat(30_000), generation: 1, members: 1 };
+            history.push(IndexedEvent { index: RaftIndex(index), at_ms: None, event });
+        }
+        assert_eq!(history.since(RaftIndex(0)), Err(HistoryGone { oldest: RaftIndex(7) }));
     }
 }

@@ -96,6 +96,8 @@ features! {
 
     /// Release 0.5 would cut a log and keep its recovery point, which then describes other records.
     6 RecoveryPoints "recovery points in active segments";
+    /// After a crash, release 0.5 would not complete the exchange of the files.
+    6 StoreRebuild "shortening the file of the metadata log";
 }
 
 impl Feature {

@@ -3,16 +3,18 @@
 use super::event::{Event, IndexedEvent};
 use super::history::{History, HistoryGone};
 use super::image::Image;
-use super::update::Update;
+use super::update::{Update, UpdateSender, Updates};
 use arc_swap::ArcSwap;
+use highwater_budget::{Lease, Share, pool};
 use highwater_ids::RaftIndex;
 use highwater_platform::{clock, simulated, threads};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 
-/// Updates that a slow subscriber may fall behind by. Beyond that it must compare with the whole image.
-const UPDATES_MAX: usize = 1_024;
+/// The parts of the image that an update copies: the roots of its maps, and some nodes for each event.
+const UPDATE_BYTES: usize = 4 << 10;
+const UPDATE_BYTES_PER_EVENT: usize = 2 << 10;
 /// Raft entries between two hashes of the image. A hash takes as long as writing the image out.
 const HASHED_EVERY: u64 = 1_000;
 
@@ -23,7 +25,9 @@ const HASHED_EVERY: u64 = 1_000;
 pub(crate) struct Publisher {
     image: ArcSwap<Image>,
     history: Mutex<History>,
-    updates: broadcast::Sender<Update>,
+    /// The lease is for the history and the waiting updates.
+    updates: Mutex<(UpdateSender, Lease)>,
+    image_lease: Mutex<Lease>,
     applied: watch::Sender<RaftIndex>,
     /// The newest hash with its index. At the same index every node has the same hash.
     newest_hash: Mutex<Option<(RaftIndex, u64)>>,
@@ -31,10 +35,12 @@ pub(crate) struct Publisher {
 
 impl Publisher {
     pub(crate) fn new() -> Publisher {
+        let raft = pool(Share::Raft);
         Publisher {
             image: ArcSwap::from_pointee(Image::default()),
-            history: Mutex::new(History::default()),
-            updates: broadcast::Sender::new(UPDATES_MAX),
+            history: Mutex::new(History::new(raft.capacity() / 8)),
+            updates: Mutex::new((UpdateSender::new(raft.capacity() / 4), raft.charge(0))),
+            image_lease: Mutex::new(pool(Share::Metadata).charge(0)),
             applied: watch::Sender::new(RaftIndex(0)),
             newest_hash: Mutex::default(),
         }
@@ -64,8 +70,12 @@ impl Publisher {
         self.image.load_full()
     }
 
-    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Update> {
-        self.updates.subscribe()
+    pub(crate) fn image_bytes(&self) -> usize {
+        self.image_lease.lock().bytes()
+    }
+
+    pub(crate) fn subscribe(&self) -> Updates {
+        self.updates.lock().0.subscribe()
     }
 
     pub(crate) fn applied(&self) -> watch::Receiver<RaftIndex> {
@@ -82,17 +92,21 @@ impl Publisher {
     }
 
     /// Publishes the next image, and the events that led to it.
-    pub(crate) fn advance(&self, image: Image, events: Vec<IndexedEvent>) {
+    pub(crate) fn advance(&self, image: Image, events: Vec<IndexedEvent>, command_bytes: usize) {
+        let bytes = self.image_bytes().saturating_add_signed(image.bytes_since(&self.image()));
+        self.image_lease.lock().resize(bytes);
         let mut history = self.history.lock();
         events.iter().for_each(|event| history.push(event.clone()));
-        self.publish(Arc::new(image), events, false);
+        self.publish(&history, Arc::new(image), events, false, command_bytes);
     }
 
     /// Publishes an image from a snapshot. The events that led to it are not known.
     pub(crate) fn replace(&self, image: Image) {
+        let (bytes, old_bytes) = (image.bytes_since(&Image::default()).unsigned_abs(), self.image_bytes());
+        self.image_lease.lock().resize(bytes);
         let mut history = self.history.lock();
         history.restart_at(image.index);
-        self.publish(Arc::new(image), Vec::new(), true);
+        self.publish(&history, Arc::new(image), Vec::new(), true, old_bytes + pool(Share::Groups).used());
     }
 
     /// Records an event that no command caused, such as a new controller. The event gets the next index, before the
@@ -103,15 +117,25 @@ impl Publisher {
         let image = self.image.load_full();
         let event = IndexedEvent { index: RaftIndex(image.index.0 + 1), at_ms: Some(clock::wall_ms()), event };
         history.push(event.clone());
-        self.publish(image, vec![event], false);
+        self.publish(&history, image, vec![event], false, 0);
     }
 
-    /// The caller holds the history's lock.
-    fn publish(&self, image: Arc<Image>, events: Vec<IndexedEvent>, resync: bool) {
+    /// `replaced_bytes` is the content of the image before that this one may have replaced.
+    fn publish(
+        &self,
+        history: &History,
+        image: Arc<Image>,
+        events: Vec<IndexedEvent>,
+        resync: bool,
+        replaced_bytes: usize,
+    ) {
         self.image.store(image.clone());
         self.applied.send_replace(image.index);
-        // Sending fails only while nobody listens, which is fine.
-        let _ = self.updates.send(Update { image, events: events.into(), resync });
+        let bytes = UPDATE_BYTES + events.len() * UPDATE_BYTES_PER_EVENT + replaced_bytes;
+        let (updates, lease) = &mut *self.updates.lock();
+        updates.send(Update { image, events: events.into(), resync }, bytes);
+        // The newest update holds no old image.
+        lease.resize(history.bytes + updates.bytes.saturating_sub(bytes));
     }
 }
 

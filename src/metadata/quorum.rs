@@ -1,20 +1,22 @@
 //! This node's part in the metadata quorum: proposes commands, shows the image, and tells who leads.
 //!
 //! ```text
-//! propose(command) ─→ raft: durable on a majority ─→ state machine: apply ─→ Publisher ─→ image(), subscribe()
-//!                                                                                └─→ the answer to the proposer
+//! propose ─→ proposals ─→ raft: durable on a majority ─→ state machine: apply ─→ Publisher ─→ image(), subscribe()
+//!                                                                                    └─→ the answer to the proposer
 //! initialize, add_learner, change_voters ─→ membership      status, disconnection_hint ─→ describe
 //! ```
 
 mod describe;
 pub mod error;
+mod log_upkeep;
 mod membership;
+mod proposals;
 mod raft_config;
 pub mod recovery;
-mod snapshot_timing;
 pub mod status;
 
 use self::error::{MembershipError, ProposeError, StartError};
+use self::proposals::Proposals;
 use self::raft_config::raft_config;
 use self::status::Leadership;
 use super::command::{Answer, Command};
@@ -34,9 +36,10 @@ use super::raft::log_store::{LogReader, LogStore, LogStoreError, SyncFile};
 use super::raft::recovery_files;
 use super::raft::reserve::Reserve;
 use super::raft::server::RaftService;
+use super::raft::snapshot::SnapshotStore;
 use super::raft::state_machine::StateMachine;
 use super::raft::types::*;
-use super::update::Update;
+use super::update::Updates;
 use futures::future::BoxFuture;
 use highwater_ids::*;
 use highwater_platform::disk::File;
@@ -44,20 +47,16 @@ use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{clock, threads};
 use highwater_proto::cluster::Order;
-use highwater_telemetry::timings;
-use openraft::ServerState;
-use openraft::error::{ClientWriteError, Fatal, RaftError};
+use openraft::error::Fatal;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, broadcast, watch};
+use tokio::sync::watch;
 use tokio::time::timeout as within;
 
-/// Commands that the Raft core has taken and not committed yet, in KiB. A disk needs more than a second for them.
-const PROPOSED_KIB_MAX: usize = 16 << 10;
 const FORM_TIMEOUT: Duration = Duration::from_secs(2);
 const FORM_RETRY: Duration = Duration::from_millis(50);
 const NOTE_CONTACT_EVERY: Duration = Duration::from_secs(1);
@@ -97,8 +96,9 @@ struct Core {
     started: Instant,
     /// The end of the log when this node started.
     log_end_at_start: Option<LogId>,
-    /// Permits for commands inside the Raft core, one for each KiB.
-    proposed: Arc<Semaphore>,
+    proposals: Arc<Proposals>,
+    snapshots: Arc<SnapshotStore>,
+    may_rebuild: Arc<AtomicBool>,
     dir: PathBuf,
     reader: LogReader,
     reserve: Arc<Reserve>,
@@ -158,11 +158,12 @@ impl Quorum {
         }
         continue_snapshots_term(&mut log, &mut machine).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let contacts = Arc::new(Contacts::default());
-        let transport = Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone());
+        let transport =
+            Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone(), log.reader());
         let reader = log.reader();
         let log_end_at_start = reader.last_log_id()?;
-        // Subscribe first, so that the entries count which are applied again at the start.
-        let updates = publisher.subscribe();
+        let (snapshots, trimming, may_rebuild) =
+            (machine.snapshots.clone(), machine.trimming.clone(), log.may_rebuild.clone());
         let raft = Raft::new(config.me, Arc::new(raft_config()?), transport.clone(), log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
@@ -170,7 +171,7 @@ impl Quorum {
         let service =
             RaftService::new(raft.clone(), failover.clone(), config.me, cluster.clone(), times, last_contact.clone());
         let (leadership, stopping) = (watch::Sender::new(Leadership::default()), AtomicBool::new(false));
-        let (me, proposed) = (config.me, Arc::new(Semaphore::new(PROPOSED_KIB_MAX)));
+        let (me, proposals) = (config.me, Arc::new(Proposals::new(raft.clone())));
         let core = Arc::new(Core {
             raft,
             me,
@@ -183,7 +184,9 @@ impl Quorum {
             stopping,
             started: clock::now(),
             log_end_at_start,
-            proposed,
+            proposals,
+            snapshots,
+            may_rebuild,
             dir: config.dir,
             reader,
             reserve,
@@ -192,7 +195,7 @@ impl Quorum {
         });
         tokio::spawn(keep_last_contact(Arc::downgrade(&core)));
         tokio::spawn(follow_leadership(core.clone()));
-        tokio::spawn(snapshot_when_due(Arc::downgrade(&core), updates));
+        tokio::spawn(log_upkeep::run(Arc::downgrade(&core), trimming));
         Ok((Quorum { core }, service))
     }
 
@@ -207,7 +210,7 @@ impl Quorum {
     }
 
     /// Updates from now on. To miss nothing, take `image()` after subscribing.
-    pub fn subscribe(&self) -> broadcast::Receiver<Update> {
+    pub fn subscribe(&self) -> Updates {
         self.core.publisher.subscribe()
     }
 
@@ -247,54 +250,14 @@ impl Quorum {
 
     /// Commits a command; only the controller can. Returns its index and answer once this node has applied it.
     ///
-    /// While the disk hangs, the Raft core takes nothing from its queue, and the queue has no bound. So commands beyond
-    /// `PROPOSED_KIB_MAX` wait here. A command is dropped if its caller gives up before the core has it.
+    /// A command is dropped if its caller gives up before the core has it.
     pub async fn propose(&self, command: Command, timeout: Duration) -> Result<(RaftIndex, Answer), ProposeError> {
         command.feature().map_or(Ok(()), |feature| self.image().require(feature))?;
         let bytes = encoded_size(&command).unwrap_or(u64::MAX);
         if bytes > COMMAND_BYTES_MAX as u64 {
             return Err(ProposeError::TooLarge { bytes, bound: COMMAND_BYTES_MAX });
         }
-        let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX);
-        let (raft, permits) = (self.core.raft.clone(), self.core.proposed.clone());
-        let written = async {
-            let permits = permits.acquire_many_owned(kib).await.map_err(|_| Fatal::Stopped)?;
-            // The write runs in a task of its own. It returns its permits when the core has answered, whether or not
-            // the caller still waits. A deposed leader may never get an answer, because a snapshot can take the entry's
-            // place.
-            let writing = tokio::spawn(async move {
-                let mut metrics = raft.metrics();
-                let term = metrics.borrow().current_term;
-                let deposed = async move {
-                    let leads = |now: &RaftMetrics| now.state == ServerState::Leader && now.current_term == term;
-                    drop(metrics.wait_for(|now| !leads(now)).await);
-                    tokio::time::sleep(timeout).await;
-                };
-                let begun = clock::now();
-                let written = tokio::select! {
-                    written = raft.client_write(command) => Some(written),
-                    () = deposed => None,
-                };
-                drop(permits);
-                if matches!(written, Some(Ok(_))) {
-                    timings::RAFT_COMMIT.record(clock::now() - begun);
-                }
-                written
-            });
-            match writing.await.map_err(|_| Fatal::Stopped)? {
-                Some(written) => written,
-                // This node was deposed at least `timeout` ago, so the caller's time is up as well.
-                None => std::future::pending().await,
-            }
-        };
-        match within(timeout, written).await {
-            Err(_) => Err(ProposeError::Unknown(timeout)),
-            Ok(Ok(written)) => Ok((RaftIndex(written.log_id.index), written.data)),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Err(ProposeError::NotController(to.leader_id))
-            }
-            Ok(Err(e)) => Err(ProposeError::Fatal(e.to_string())),
-        }
+        self.core.proposals.clone().commit(command, bytes, timeout).await
     }
 
     /// Waits until this node's image has applied `index`. Returns false at the deadline.
@@ -352,7 +315,7 @@ impl Quorum {
         }
     }
 
-    /// Builds a snapshot now instead of after the next 10,000 entries.
+    /// Builds a snapshot now.
     #[cfg(test)]
     async fn snapshot_now(&self) -> Result<(), MembershipError> {
         self.core.raft.trigger().snapshot().await.map_err(|e| MembershipError::Fatal(e.to_string()))
@@ -382,16 +345,6 @@ async fn keep_last_contact(core: Weak<Core>) {
         drop(core);
         if round.is_multiple_of(NOTES_PER_STORE) && std::mem::replace(&mut stored, last_contact.get()) != stored {
             let _only_a_hint = threads::spawn_blocking(move || last_contact.store()).await;
-        }
-    }
-}
-
-async fn snapshot_when_due(core: Weak<Core>, mut updates: broadcast::Receiver<Update>) {
-    while snapshot_timing::until_due(&mut updates).await {
-        let Some(core) = core.upgrade() else { return };
-        if core.raft.trigger().snapshot().await.is_err() {
-            // The Raft core has ended, and `Quorum::fatal` tells why.
-            return;
         }
     }
 }

@@ -25,13 +25,13 @@ use highwater_ids::*;
 use highwater_metadata::command::DamageReport;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_metadata::update::Update;
+use highwater_metadata::update::{Update, Updates};
 use highwater_platform::{clock, threads};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use tokio::sync::broadcast::{self, error::RecvError, error::TryRecvError};
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::task::JoinSet;
 
 mod affected;
@@ -48,7 +48,7 @@ const ADOPTED_MAX: usize = 2048;
 pub(super) struct Reconciler {
     registry: Arc<PartitionRegistry>,
     fetchers: Fetchers,
-    updates: broadcast::Receiver<Update>,
+    updates: Updates,
     image: Arc<Image>,
     opener: Opener,
     /// Partitions whose logs are with the opener.

@@ -4,3 +4,4 @@ mod crowds;
 mod features;
 mod logs;
 mod groups;
+mod metadata;

@@ -284,9 +284,9 @@ pub fn layout() -> Lines {
     let mut lines = Lines::new();
     trace::<(Command, Answer, Intent, IntentAnswer)>(&mut lines);
     trace::<(Image, types::SnapshotMeta, types::Entry, types::Vote)>(&mut lines);
-    trace::<(AppendEntriesRequest<types::Types>, AppendEntriesResponse<types::RaftNodeId>)>(&mut lines);
+    trace::<(AppendEntriesRequest<types::RaftTypes>, AppendEntriesResponse<types::RaftNodeId>)>(&mut lines);
     trace::<(VoteRequest<types::RaftNodeId>, VoteResponse<types::RaftNodeId>, PreVote, PreVoteAnswer)>(&mut lines);
-    trace::<(InstallSnapshotRequest<types::Types>, Sent<InstallSnapshotResponse<types::RaftNodeId>>)>(&mut lines);
+    trace::<(InstallSnapshotRequest<types::RaftTypes>, Sent<InstallSnapshotResponse<types::RaftNodeId>>)>(&mut lines);
     lines
 }
 

@@ -90,21 +90,27 @@ impl Recoverer {
                 }
             }
             responses.append(&mut new);
-            new = join_all(known.difference(&asked).map(|address| self.ask_member(address))).await;
+            new = join_all(known.difference(&asked).map(|address| self.ask_member(address)))
+                .await
+                .into_iter()
+                .collect::<Result<_, _>>()?;
             asked.extend(known.iter().cloned());
         }
         Ok(responses)
     }
 
-    async fn ask_member(&self, address: &str) -> Response {
-        match self.examine_at(address, false).await {
+    async fn ask_member(&self, address: &str) -> Result<Response, Status> {
+        Ok(match self.examine_at(address, false).await {
             Ok(examined) => Response::Examined(Box::new(examined)),
             Err(status) if status.code() == Code::Unimplemented => {
                 let described = peers::describe(self.node.quorum.connector(), address, String::new()).await;
                 described.map_or(Response::Silent, |node| Response::Older(node.directory_id))
             }
+            Err(status) if peers::is_own_shortage(&status) => {
+                return Err(Status::unavailable("the node lacks open files to ask the other nodes; try again"));
+            }
             Err(_) => Response::Silent,
-        }
+        })
     }
 
     /// Collects the facts of a plan. This node must be the roster's source.

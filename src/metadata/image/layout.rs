@@ -12,12 +12,14 @@
 
 use super::notes::NOTES_AS_CONFIGS;
 use super::root::Image;
-use crate::encoding::{CodecError, decode, digest, encode};
+use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
 use crate::levels::{Feature, Level};
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
 use crate::schemas::state::Schemas;
-use bytes::{Buf, BufMut};
 use prost::Message;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::{self, BufRead, Read, Write};
 use std::sync::Arc;
 
 const WITH_ACCESS: u8 = 2;
@@ -33,33 +35,61 @@ const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
-    let bound = SNAPSHOT_BYTES_MAX - 1;
-    let (layout, mut body) = if image.allows(Feature::Sections) {
-        return encode_sections(image);
-    } else if image.uses_mirrors_or_tiers() {
-        (WITH_MIRRORS_AND_TIERS, encode(&(image, &image.access, &image.mirrors, &image.tiers), bound)?)
-    } else if !image.access.is_unused() {
-        (WITH_ACCESS, encode(&(image, &image.access), bound)?)
-    } else {
-        // The version byte of the encoding stands for layout 1.
-        return encode(image, SNAPSHOT_BYTES_MAX);
-    };
-    body.insert(0, layout);
-    Ok(body)
+    let mut body = Vec::new();
+    write_image(image, &mut body).map_err(malformed)?;
+    check_size(body.len() as u64).map(|()| body)
 }
 
-pub fn decode_image(body: &[u8]) -> Result<Image, CodecError> {
-    let mut image = match body.split_first() {
-        Some((&SECTIONS, sections)) if Level::newest().has(Feature::Sections) => return decode_sections(sections),
-        Some((&WITH_MIRRORS_AND_TIERS, all)) => {
-            let (image, access, mirrors, tiers): (Image, _, _, _) = decode(all, SNAPSHOT_BYTES_MAX)?;
+pub fn decode_image(mut body: &[u8]) -> Result<Image, CodecError> {
+    let bytes = body.len() as u64;
+    read_image(&mut body, bytes)
+}
+
+pub(crate) fn check_size(bytes: u64) -> Result<(), CodecError> {
+    if bytes > SNAPSHOT_BYTES_MAX as u64 {
+        Err(CodecError::TooLarge { bytes, bound: SNAPSHOT_BYTES_MAX })
+    } else {
+        Ok(())
+    }
+}
+
+/// Writes the bytes of an image in small pieces.
+pub(crate) fn write_image(image: &Image, into: &mut dyn Write) -> io::Result<()> {
+    if image.allows(Feature::Sections) {
+        into.write_all(&[SECTIONS])?;
+        write_sections(image, into)
+    } else if image.uses_mirrors_or_tiers() {
+        into.write_all(&[WITH_MIRRORS_AND_TIERS])?;
+        encode_into(&(image, &image.access, &image.mirrors, &image.tiers), into)
+    } else if !image.access.is_unused() {
+        into.write_all(&[WITH_ACCESS])?;
+        encode_into(&(image, &image.access), into)
+    } else {
+        // The version byte of the encoding stands for layout 1.
+        encode_into(image, into)
+    }
+}
+
+/// Reads an image of exactly `bytes`.
+pub(crate) fn read_image(from: &mut dyn BufRead, bytes: u64) -> Result<Image, CodecError> {
+    check_size(bytes)?;
+    let layout = from.fill_buf().map_err(malformed)?.first().copied();
+    let mut image = match layout {
+        Some(SECTIONS) if Level::newest().has(Feature::Sections) => {
+            from.consume(1);
+            return read_sections(from, bytes - 1);
+        }
+        Some(WITH_MIRRORS_AND_TIERS) => {
+            from.consume(1);
+            let (image, access, mirrors, tiers): (Image, _, _, _) = read_value(from, bytes - 1)?;
             Image { access, mirrors, tiers, ..image }
         }
-        Some((&WITH_ACCESS, both)) => {
-            let (image, access): (Image, _) = decode(both, SNAPSHOT_BYTES_MAX)?;
+        Some(WITH_ACCESS) => {
+            from.consume(1);
+            let (image, access): (Image, _) = read_value(from, bytes - 1)?;
             Image { access, ..image }
         }
-        _ => decode(body, SNAPSHOT_BYTES_MAX)?,
+        _ => read_value(from, bytes)?,
     };
     let notes = image.configs.of(&NOTES_AS_CONFIGS);
     image.read_notes(notes.iter().map(|(name, value)| (name, Some(value))));
@@ -95,44 +125,67 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
     sections
 }
 
-fn encode_sections(image: &Image) -> Result<Vec<u8>, CodecError> {
-    let bound = SNAPSHOT_BYTES_MAX;
-    let frozen = [
-        (CORE, encode(image, bound)?),
-        (ACCESS, encode(&image.access, bound)?),
-        (MIRRORS, encode(&image.mirrors, bound)?),
-        (TIERS, encode(&image.tiers, bound)?),
-    ];
-    let mut body = vec![SECTIONS];
-    for (number, content) in frozen.into_iter().chain(protobuf_sections(image, Schemas::encode)) {
-        let bytes = body.len() + 8 + content.len();
-        let length = u32::try_from(content.len()).ok().filter(|_| bytes <= bound);
-        body.put_u32(number);
-        body.put_u32(length.ok_or(CodecError::TooLarge { bytes: bytes as u64, bound })?);
-        body.extend_from_slice(&content);
+fn write_sections(image: &Image, into: &mut dyn Write) -> io::Result<()> {
+    write_section(CORE, image, into)?;
+    write_section(ACCESS, &image.access, into)?;
+    write_section(MIRRORS, &image.mirrors, into)?;
+    write_section(TIERS, &image.tiers, into)?;
+    for (number, content) in protobuf_sections(image, |_| Vec::new()) {
+        write_head(number, content.len() as u64, into)?;
+        into.write_all(&content)?;
     }
-    Ok(body)
+    if let bytes @ 1.. = image.schemas.encoded_pieces().map(|piece| piece.len() as u64).sum::<u64>() {
+        write_head(SCHEMAS, bytes, into)?;
+        image.schemas.encoded_pieces().try_for_each(|piece| into.write_all(&piece))?;
+    }
+    Ok(())
 }
 
-fn decode_sections(mut rest: &[u8]) -> Result<Image, CodecError> {
-    let malformed = |why: &dyn ToString| CodecError::Malformed(why.to_string());
+fn write_section(number: u32, value: &impl Serialize, into: &mut dyn Write) -> io::Result<()> {
+    write_head(number, encoded_size(value).map_err(io::Error::other)?, into)?;
+    encode_into(value, into)
+}
+
+/// A length that does not fit makes the whole image too large for [`check_size`].
+fn write_head(number: u32, bytes: u64, into: &mut dyn Write) -> io::Result<()> {
+    into.write_all([number, u32::try_from(bytes).unwrap_or(u32::MAX)].map(u32::to_be_bytes).as_flattened())
+}
+
+fn read_value<T: DeserializeOwned>(from: &mut dyn BufRead, bytes: u64) -> Result<T, CodecError> {
+    let mut content = Read::take(from, bytes);
+    let value = decode_from(&mut content, bytes)?;
+    if content.limit() == 0 { Ok(value) } else { Err(malformed("bytes are left over")) }
+}
+
+fn read_bytes(from: &mut dyn BufRead, bytes: u64) -> Result<Vec<u8>, CodecError> {
+    let mut content = vec![0; bytes as usize];
+    from.read_exact(&mut content).map(|()| content).map_err(malformed)
+}
+
+fn malformed(why: impl ToString) -> CodecError {
+    CodecError::Malformed(why.to_string())
+}
+
+fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, CodecError> {
     let (mut image, mut previous) = (Image::default(), 0);
-    while previous == 0 || !rest.is_empty() {
-        let (Ok(number), Ok(length)) = (rest.try_get_u32(), rest.try_get_u32()) else {
-            return Err(malformed(&"the head of a section is cut short"));
-        };
-        let content = rest.split_off(..length as usize).ok_or_else(|| malformed(&"a section is cut short"))?;
+    while previous == 0 || bytes_left > 0 {
+        let mut head = [[0; 4]; 2];
+        from.read_exact(head.as_flattened_mut()).map_err(|_| malformed("the head of a section is cut short"))?;
+        let (number, bytes) = (u32::from_be_bytes(head[0]), u64::from(u32::from_be_bytes(head[1])));
+        bytes_left = bytes_left.checked_sub(8 + bytes).ok_or_else(|| malformed("a section is cut short"))?;
         if number <= previous || (previous == 0 && number != CORE) {
-            return Err(malformed(&"the sections are out of order"));
+            return Err(malformed("the sections are out of order"));
         }
         match number {
-            CORE => image = decode(content, SNAPSHOT_BYTES_MAX)?,
-            ACCESS => image.access = decode(content, SNAPSHOT_BYTES_MAX)?,
-            MIRRORS => image.mirrors = decode(content, SNAPSHOT_BYTES_MAX)?,
-            TIERS => image.tiers = decode(content, SNAPSHOT_BYTES_MAX)?,
-            NOTES => image.notes = Arc::new(Message::decode(content).map_err(|error| malformed(&error))?),
-            RECOVERIES => image.recoveries = Arc::new(Message::decode(content).map_err(|error| malformed(&error))?),
-            SCHEMAS => image.schemas = Arc::new(Schemas::decode(content)?),
+            CORE => image = read_value(from, bytes)?,
+            ACCESS => image.access = read_value(from, bytes)?,
+            MIRRORS => image.mirrors = read_value(from, bytes)?,
+            TIERS => image.tiers = read_value(from, bytes)?,
+            NOTES => image.notes = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
+            RECOVERIES => {
+                image.recoveries = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?)
+            }
+            SCHEMAS => image.schemas = Arc::new(Schemas::decode(&read_bytes(from, bytes)?)?),
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }
         previous = number;

@@ -18,6 +18,7 @@ pub mod bucket;
 pub mod config_layers;
 pub mod configs;
 mod consistency;
+mod footprint;
 pub mod groups;
 pub mod layout;
 mod level;

@@ -5,7 +5,7 @@ use highwater_ids::*;
 use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic {
     pub id: TopicId,
     pub name: String,
@@ -22,7 +22,7 @@ pub struct Topic {
 /// - While there is a leader, all of the ISR is alive.
 /// - Without a leader, the ISR holds the replicas that were in sync last, none of which can lead now. It is empty if
 ///   the last of them lost its data; the partition then stays offline until an operator chooses a leader.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
     /// In preference order: the first is the preferred leader.
     pub replicas: Vec<BrokerId>,

@@ -2,7 +2,7 @@
 
 use super::Quorum;
 use super::status::{HalfWay, QuorumMember, QuorumStatus};
-use crate::raft::contacts::CUT_OFF_AFTER;
+use crate::raft::contacts::{CUT_OFF_AFTER, MemoryLimits};
 use crate::raft::leader_signs::LeaderSign;
 use crate::raft::types::RaftNodeId;
 use highwater_ids::*;
@@ -62,6 +62,16 @@ impl Quorum {
             applied,
             snapshot: RaftIndex(metrics.snapshot.map_or(0, |id| id.index)),
         }
+    }
+
+    /// On the leader: returns the limits of this node, and of each member that has responded to it.
+    pub fn memory_limits(&self) -> Vec<(BrokerId, MemoryLimits)> {
+        [vec![(self.core.me.node, MemoryLimits::own())], self.core.contacts.limits()].concat()
+    }
+
+    /// Returns the memory of the newest image, without its groups.
+    pub fn image_bytes(&self) -> usize {
+        self.core.publisher.image_bytes()
     }
 
     /// Whether this node was a voter and the group went on without it. It then stands for no election and is sent

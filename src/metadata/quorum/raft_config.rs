@@ -12,11 +12,8 @@ const HEARTBEAT_MS: u64 = 50;
 const VOTE_MS: u64 = 4_000;
 /// A voter's lease on its leader. Nobody waits for it, because a voter that lets another node campaign gives it up.
 const LEASE_MS: u64 = 5_000;
-/// Entries between two snapshots, and entries kept after one for followers that are a little behind.
+/// The most entries between two snapshots.
 const SNAPSHOT_ENTRIES: u64 = 10_000;
-const KEPT_ENTRIES: u64 = 1_000;
-/// Entries of one AppendEntries. The log's reader bounds its bytes.
-const APPEND_ENTRIES_MAX: u64 = 256;
 /// The time for one piece of a snapshot. Half a megabyte takes long on a thin link, and the last piece is also decoded
 /// and written to disk.
 const SNAPSHOT_PIECE_MS: u64 = 30_000;
@@ -34,10 +31,12 @@ pub(crate) fn raft_config() -> Result<Config, StartError> {
         install_snapshot_timeout: SNAPSHOT_PIECE_MS,
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES as u64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
-        max_in_snapshot_log_to_keep: simulated::limit("kept entries", KEPT_ENTRIES),
+        // Only `log_upkeep` purges.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // A follower that is this far behind gets a snapshot. The number is above the policy's, so that there is one.
         replication_lag_threshold: 2 * snapshot_entries,
-        max_payload_entries: APPEND_ENTRIES_MAX,
+        // Each request reaches to the end of the log. `raft/appends.rs` sends it in pieces.
+        max_payload_entries: u32::MAX.into(),
         ..Config::default()
     };
     config.validate().map_err(|e| StartError::Raft(e.to_string()))

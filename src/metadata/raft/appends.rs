@@ -11,16 +11,20 @@
 //! ```
 //!
 //! Heartbeats wait neither for each other nor for entries: a follower that hears nothing for a while campaigns.
+//!
+//! openraft's request only names the entries that the follower may lack. A new leader names half of its log, although
+//! most followers lack only the last entry. So the first call sends only that one, and each conflict reaches further back.
 
 use super::client::{CallError, Caller};
-use super::types::{CodecError, LogId, RaftNodeId, Types, Vote};
+use super::log_reader::LogReader;
+use super::types::{CodecError, LogId, RaftNodeId, RaftTypes, Vote};
 use futures::FutureExt;
 use openraft::error::PayloadTooLarge;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use std::time::Duration;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
-type Request = AppendEntriesRequest<Types>;
+type Request = AppendEntriesRequest<RaftTypes>;
 type Answer = AppendEntriesResponse<RaftNodeId>;
 
 /// Heartbeats that may wait for an answer; above this none is sent. Enough for a round trip of half a second.
@@ -34,6 +38,8 @@ const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(10);
 pub(crate) enum AppendError {
     #[error("the follower has not answered yet")]
     Late,
+    #[error("the log no longer holds the entries")]
+    Gone,
     #[error("the call ended early: {0}")]
     Ended(#[from] JoinError),
     #[error("the entries are too large for one message")]
@@ -44,8 +50,10 @@ pub(crate) enum AppendError {
 
 /// The calls of one leader to one follower. Bound: one call with entries, and [`HEARTBEATS_MAX`] without. Dropping this
 /// struct cancels the calls.
-#[derive(Default)]
 pub(crate) struct Appends {
+    log: LogReader,
+    /// A call begins at most this many entries before the end of openraft's request.
+    reach: u64,
     entries: Option<EntriesCall>,
     heartbeats: JoinSet<Heartbeat>,
     /// Counts the heartbeats that were sent.
@@ -71,12 +79,15 @@ impl Drop for EntriesCall {
 }
 
 impl Appends {
+    pub(crate) fn new(log: LogReader) -> Appends {
+        Appends { log, reach: 1, entries: None, heartbeats: JoinSet::new(), sent: 0 }
+    }
+
     /// Answers openraft's request. openraft may drop this future at any time; the calls go on.
     pub(crate) async fn append(&mut self, caller: &Caller, request: Request) -> Result<Answer, AppendError> {
-        if request.entries.is_empty() {
-            self.heartbeat(caller, &request).await
-        } else {
-            self.entries(caller, request).await
+        match request.entries.last().map(|stand_in| stand_in.log_id) {
+            None => self.heartbeat(caller, &request).await,
+            Some(last) => self.entries(caller, Request { entries: Vec::new(), ..request }, last).await,
         }
     }
 
@@ -100,13 +111,11 @@ impl Appends {
         tokio::time::timeout(HEARTBEAT_PATIENCE, answered).await.unwrap_or(Err(AppendError::Late))
     }
 
-    async fn entries(&mut self, caller: &Caller, mut request: Request) -> Result<Answer, AppendError> {
-        let asked = RequestSpan::of(&request);
+    async fn entries(&mut self, caller: &Caller, request: Request, last: LogId) -> Result<Answer, AppendError> {
+        let asked = RequestSpan { last: Some(last), ..RequestSpan::of(&request) };
         if self.entries.as_ref().is_some_and(|call| !call.task.is_finished()) {
             // Tell the follower meanwhile that its leader lives, and how much is committed by now.
-            let entries = std::mem::take(&mut request.entries);
             self.send_heartbeat(caller, &request)?;
-            request.entries = entries;
         }
         while let Some(Some(Ok(Heartbeat { asked: earlier, answer, .. }))) = self.heartbeats.join_next().now_or_never()
         {
@@ -117,11 +126,25 @@ impl Appends {
         loop {
             let call = match &mut self.entries {
                 Some(call) => call,
-                none => none.insert(EntriesCall { asked, task: tokio::spawn(start(caller, &request)?) }),
+                none => {
+                    let (prev_log_id, entries) =
+                        self.log.to_send(asked.prev, last, self.reach).ok_or(AppendError::Gone)?;
+                    let sent = Request { prev_log_id, entries, ..request };
+                    none.insert(EntriesCall {
+                        asked: RequestSpan::of(&sent),
+                        task: tokio::spawn(start(caller, &sent)?),
+                    })
+                }
             };
             let ended = (&mut call.task).await;
             let earlier = call.asked;
             self.entries = None;
+            self.reach = match ended {
+                Ok(Ok(Answer::Conflict)) => self.reach.saturating_mul(4),
+                Ok(Ok(_)) => u64::MAX,
+                // The follower may be down for long, and each try must be cheap.
+                _ => 1,
+            };
             let answer = ended??;
             match earlier.answers(&answer, &asked) {
                 Some(answer) => return Ok(answer),

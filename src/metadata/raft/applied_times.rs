@@ -141,7 +141,7 @@ impl Writer {
         Ok(Writer { path, file, count: notes.len() })
     }
 
-    /// Writes the waiting notes. The worker is done when the node ends, or the disk takes no more.
+    /// Writes the waiting notes. The worker is done when the node ends, or the disk has failed. A shortage loses some notes.
     fn step(&mut self, waiting: &Inbox<Note>) -> Next {
         let notes = match waiting.take_all() {
             Taken::Item(notes) => notes,
@@ -149,6 +149,9 @@ impl Writer {
             Taken::Closed => return Next::Done,
         };
         let Err(error) = self.write(&notes) else { return Next::Now };
+        if disk::is_transient(&error) {
+            return Next::Now;
+        }
         logging::warn!(%error, path = %self.path.display(), "the times of events are not kept from now on");
         Next::Done
     }

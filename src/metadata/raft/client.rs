@@ -1,9 +1,10 @@
 //! Raft calls to other members of the group, over gRPC channels that are shared by address.
 
 use super::applied_times::AppliedTimes;
-use super::contacts::{CUT_OFF_AFTER, Contacts};
+use super::contacts::{CUT_OFF_AFTER, Contacts, MemoryLimits};
 use super::election_state::{PreVote, PreVoteAnswer};
 use super::identity::ClusterIdentity;
+use super::log_reader::LogReader;
 use super::round_trips::RoundTrips;
 use super::types::*;
 use highwater_ids::RaftIndex;
@@ -45,6 +46,7 @@ pub(crate) struct Transport {
     round_trips: Arc<RoundTrips>,
     times: Arc<AppliedTimes>,
     pub(super) connector: Connector,
+    pub(super) log: LogReader,
 }
 
 impl Transport {
@@ -53,9 +55,10 @@ impl Transport {
         contacts: Arc<Contacts>,
         times: Arc<AppliedTimes>,
         connector: Connector,
+        log: LogReader,
     ) -> Transport {
         let [small_lane, bulk_lane] = [SMALL_LANE, BULK_LANE].map(|lane| Arc::new(ChannelPool::new(&connector, lane)));
-        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector }
+        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector, log }
     }
 
     /// Returns a client of one peer.
@@ -145,7 +148,7 @@ impl Caller {
     /// answers or the connection breaks.
     pub(super) fn append(
         &self,
-        request: &AppendEntriesRequest<Types>,
+        request: &AppendEntriesRequest<RaftTypes>,
     ) -> Result<impl Future<Output = Result<AppendEntriesResponse<RaftNodeId>, CallError>> + Send + 'static, CallError>
     {
         let (caller, payload, is_heartbeat) = (self.clone(), encode_message(request)?, request.entries.is_empty());
@@ -208,6 +211,9 @@ impl Caller {
             }
             CallError::Status(self.address.clone(), Box::new(status))
         })?;
-        Ok(decode_message(&answer.into_inner().payload)?)
+        let RaftMessage { payload, metadata_bytes_max, logs_bytes_max, .. } = answer.into_inner();
+        let limits = MemoryLimits { metadata_bytes: metadata_bytes_max as usize, logs_bytes: logs_bytes_max as usize };
+        self.transport.contacts.note_limits(self.target, (metadata_bytes_max > 0).then_some(limits));
+        Ok(decode_message(&payload)?)
     }
 }

@@ -2,6 +2,8 @@
 //! but not when the peer said so.
 
 use super::types::RaftNodeId;
+use highwater_budget::{Share, pool};
+use highwater_ids::BrokerId;
 use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +13,21 @@ use std::time::{Duration, Instant};
 struct Contact {
     heard_at: Instant,
     caught_up_at: Option<Instant>,
+    /// `None` for a release before 0.6.
+    limits: Option<MemoryLimits>,
+}
+
+/// The memory that a node has for the image, and for its replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimits {
+    pub metadata_bytes: usize,
+    pub logs_bytes: usize,
+}
+
+impl MemoryLimits {
+    pub(crate) fn own() -> MemoryLimits {
+        MemoryLimits { metadata_bytes: pool(Share::Metadata).limit(), logs_bytes: pool(Share::Logs).limit() }
+    }
 }
 
 /// How long ago a peer last answered, and last held all of the log.
@@ -36,7 +53,7 @@ impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
     pub(crate) fn heard(&self, peer: RaftNodeId, asked: Instant) {
         let mut peers = self.peers.lock();
-        let contact = peers.entry(peer).or_insert(Contact { heard_at: asked, caught_up_at: None });
+        let contact = peers.entry(peer).or_insert(Contact { heard_at: asked, caught_up_at: None, limits: None });
         contact.heard_at = contact.heard_at.max(asked);
     }
 
@@ -45,6 +62,17 @@ impl Contacts {
         if let Some(contact) = self.peers.lock().get_mut(&peer) {
             contact.caught_up_at = Some(contact.heard_at);
         }
+    }
+
+    pub(crate) fn note_limits(&self, peer: RaftNodeId, limits: Option<MemoryLimits>) {
+        if let Some(contact) = self.peers.lock().get_mut(&peer) {
+            contact.limits = limits;
+        }
+    }
+
+    /// Returns the limits that the peers have told last.
+    pub(crate) fn limits(&self) -> Vec<(BrokerId, MemoryLimits)> {
+        self.peers.lock().iter().filter_map(|(peer, contact)| Some((peer.node, contact.limits?))).collect()
     }
 
     pub(crate) fn ages(&self, peer: RaftNodeId, now: Instant) -> ContactAges {

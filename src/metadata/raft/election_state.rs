@@ -13,6 +13,7 @@
 //!
 //! Safety does not rest on these decisions: votes still compare terms and logs, and reads need a quorum.
 
+use super::patience::Patience;
 use super::types::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -130,6 +131,7 @@ pub(crate) struct ElectionState {
     me: RaftNodeId,
     /// How long the first voter in line hears no live leader before it campaigns: [`SILENCE`] in a node.
     silence: Duration,
+    pub(super) patience: Patience,
     /// When a leader or a candidate was last heard, or when this node began to listen.
     heard: Instant,
     /// The leader that a dial found gone, and since when.
@@ -168,6 +170,7 @@ impl ElectionState {
         ElectionState {
             me,
             silence,
+            patience: Patience::default(),
             heard: now,
             gone: None,
             not_before: now,
@@ -292,7 +295,8 @@ impl ElectionState {
             Some(leader) if leader == self.me => false,
             Some(leader) if leader == asked.candidate || self.gone_since(leader).is_some() => true,
             Some(leader) => {
-                if now.saturating_duration_since(self.heard) <= HEARD_WITHIN + view.flush + view.round_trip {
+                let lately = HEARD_WITHIN + self.patience.extra + view.flush + view.round_trip;
+                if now.saturating_duration_since(self.heard) <= lately {
                     // The leader may have died a moment ago, before the end of its connection was seen.
                     return if dialed == Some(leader) {
                         PreVoteDecision::Answer(PreVoteAnswer::LeaderLives)
@@ -379,7 +383,8 @@ impl ElectionState {
 
     /// Returns how long the voter at this place in line hears no leader before it campaigns.
     fn silence_at(&self, view: &View, place: u32) -> Duration {
-        self.silence + view.round_trip + (SILENCE_STEP + view.round_trip) * place + view.flush * SILENCE_FLUSHES
+        let first = self.silence + self.patience.extra + view.round_trip;
+        first + (SILENCE_STEP + view.round_trip) * place + view.flush * SILENCE_FLUSHES
     }
 }
 

@@ -323,3 +323,21 @@ fn a_removed_voter_stops_campaigning_once_it_is_told() {
     joining.view.members_at = log(1, 1);
     assert!(joining.due(100).is_none() && !joining.state.is_removed(&joining.view), "it never voted");
 }
+
+#[test]
+fn a_leader_that_is_often_late_may_be_silent_for_longer_unless_it_dies() {
+    let mut story = Story::of(3, 3, Some(1));
+    let hear = |story: &mut Story, from: u64, to: u64, gap: usize| {
+        for ms in (from..=to).step_by(gap) {
+            story.looks_until(ms);
+            story.state.heard_leader(story.at(ms));
+            story.state.patience.note_message(Vote::new_committed(1, id(1)), story.at(ms));
+        }
+        story.due(to).unwrap() - to
+    };
+    assert_eq!(hear(&mut story, 0, 3_000, 300), 3_450);
+    assert_eq!(story.asked_by(2, log(1, 1), log(1, 1), 5_000), PreVoteDecision::Dial(id(1)));
+    story.state.note_leader_gone(id(1), story.at(3_010));
+    assert_eq!(story.due(3_010), Some(3_010));
+    assert_eq!(hear(&mut story, 3_075, 63_000, 75), 450);
+}

@@ -76,7 +76,9 @@ impl Failover {
         let current = self.raft.metrics().borrow().vote;
         if *vote >= current {
             let now = clock::now();
-            self.election_state.lock().heard_leader(now);
+            let mut election_state = self.election_state.lock();
+            election_state.heard_leader(now);
+            election_state.patience.note_message(*vote, now);
             if let Some(leader) = vote.leader_id().voted_for() {
                 self.signs.note(leader.node, LeaderSign { at: now, is_closed: false });
             }

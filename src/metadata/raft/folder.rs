@@ -3,6 +3,7 @@
 use highwater_platform::disk::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Tells later starts that a write or a sync in this folder failed: see [`note_loss`].
 const LOSS_MARKER: &str = "lossy";
@@ -47,29 +48,28 @@ pub(crate) fn read(file: &Path, bound: usize) -> io::Result<Option<Vec<u8>>> {
 /// fsync of the folder. A failed write or sync is noted as a loss, unless the disk was only full. A file that cannot
 /// even be opened is no loss.
 pub(crate) fn replace(folder: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
-    let opened = Replacement::open(folder, name)?;
-    let replaced = opened.write(parts);
-    if let Err(error) = &replaced
-        && !disk::is_transient(error)
-    {
+    Replacement::open(folder, name)?.write(parts).inspect_err(|error| note_failed_replacement(folder, name, error))
+}
+
+pub(super) fn note_failed_replacement(folder: &Path, name: &str, error: &io::Error) {
+    if !disk::is_transient(error) {
         note_loss(folder, &format!("{name}: {error}"));
     }
-    replaced
 }
 
 /// The files of a replacement. All of them are opened before the first byte is written.
-struct Replacement {
-    temporary: PathBuf,
+pub(super) struct Replacement {
+    pub temporary: PathBuf,
     path: PathBuf,
-    file: File,
+    pub file: Arc<File>,
     folder: File,
 }
 
 impl Replacement {
-    fn open(folder: &Path, name: &str) -> io::Result<Replacement> {
+    pub(super) fn open(folder: &Path, name: &str) -> io::Result<Replacement> {
         let temporary = folder.join(format!("{name}.new"));
         let names = File::open_to_read(folder)?;
-        let file = File::open_or_create(&temporary)?;
+        let file = Arc::new(File::open_or_create(&temporary)?);
         file.clear()?;
         Ok(Replacement { file, folder: names, path: folder.join(name), temporary })
     }
@@ -80,7 +80,11 @@ impl Replacement {
             // Remove the part that did fit, so that it does not keep the disk full.
             let _ = disk::remove_file(&self.temporary);
         }
-        written?;
+        written.and_then(|()| self.publish())
+    }
+
+    /// Gives the file its name. Its content must be durable.
+    pub(super) fn publish(self) -> io::Result<()> {
         disk::rename(&self.temporary, &self.path)?;
         // After the rename the new name may be seen and still be lost. So no error here may pass for a full disk.
         self.folder.sync_all().map_err(io::Error::other)

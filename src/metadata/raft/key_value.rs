@@ -19,6 +19,11 @@ pub(super) trait KeyValueStore: Send + Sync {
 
     /// Keeps disk space ready for the next writes. Called now and then between writes.
     fn keep_space(&self);
+
+    /// Frees the space of removed keys, if there is much of it. After an error the store must not be written again.
+    fn shrink(&self) -> Result<(), LogStoreError> {
+        Ok(())
+    }
 }
 
 #[derive(Default)]

@@ -29,7 +29,7 @@ use std::fmt::Debug;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::{oneshot, watch};
 
 /// Jobs that may wait for the disk. The Raft core waits for each write before the next, so it has one or two here.
@@ -40,6 +40,8 @@ pub struct LogStore {
     reader: LogReader,
     disk: Sender<Job>,
     committed: Committed,
+    /// While this is set, the writer may copy the log into a smaller file.
+    pub(crate) may_rebuild: Arc<AtomicBool>,
     /// `None` in tests of the log alone.
     snapshot_end: Option<watch::Receiver<StoredEnd>>,
 }
@@ -67,8 +69,10 @@ impl LogStore {
         let (disk, jobs) = inbox::bounded(WAITING_MAX);
         let committed = Committed::default();
         let writer = DiskWriter::new(dir.to_path_buf(), db.clone(), jobs, first.clone(), committed.clone());
+        let may_rebuild = writer.may_rebuild.clone();
         worker::start("raft-log", disk.signal(), writer)?;
-        let store = LogStore { reader: LogReader { db, first, flushes }, disk, committed, snapshot_end: None };
+        let reader = LogReader { db, first, flushes, failure: Arc::default() };
+        let store = LogStore { reader, disk, committed, may_rebuild, snapshot_end: None };
         // An earlier run may have ended before it had deleted everything.
         store.send(Job::Purge)?;
         Ok(store)
@@ -126,7 +130,7 @@ fn write_error(e: LogStoreError) -> StorageError {
     StorageIoError::write_logs(AnyError::new(&e)).into()
 }
 
-impl RaftLogReader<Types> for LogStore {
+impl RaftLogReader<RaftTypes> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
@@ -135,14 +139,14 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.reader.limited_get_log_entries(start, end).await
+        self.reader.first_entries(start, end).map_err(read_error)
     }
 }
 
-impl RaftLogStorage<Types> for LogStore {
+impl RaftLogStorage<RaftTypes> for LogStore {
     type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError> {
+    async fn get_log_state(&mut self) -> Result<LogState<RaftTypes>, StorageError> {
         let purged: Option<LogId> = read_meta(&*self.reader.db, "purged index", PURGED).map_err(read_error)?;
         Ok(LogState { last_purged_log_id: purged, last_log_id: self.reader.last_log_id().map_err(read_error)? })
     }
@@ -181,7 +185,7 @@ impl RaftLogStorage<Types> for LogStore {
         Ok(committed.flatten().min(last))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<RaftTypes>) -> Result<(), StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,

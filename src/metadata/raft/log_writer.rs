@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -45,6 +45,7 @@ pub(super) struct DiskWriter {
     committed: Committed,
     purge_at: Option<Instant>,
     keep_space_at: Instant,
+    pub may_rebuild: Arc<AtomicBool>,
     /// The reason why nothing is written any more.
     failed: Option<String>,
 }
@@ -70,6 +71,9 @@ impl Worker for DiskWriter {
         if self.keep_space_at <= clock::now() {
             if self.failed.is_none() {
                 self.db.keep_space();
+                if is_idle && self.purge_at.is_none() && self.may_rebuild.load(Ordering::Relaxed) {
+                    self.failed = self.db.shrink().err().map(|error| error.to_string());
+                }
             }
             self.keep_space_at = clock::now() + KEEP_SPACE_EVERY;
         }
@@ -86,7 +90,17 @@ impl DiskWriter {
         committed: Committed,
     ) -> DiskWriter {
         let keep_space_at = clock::now() + KEEP_SPACE_EVERY;
-        DiskWriter { dir, db, jobs, first, committed, purge_at: None, keep_space_at, failed: None }
+        DiskWriter {
+            dir,
+            db,
+            jobs,
+            first,
+            committed,
+            purge_at: None,
+            keep_space_at,
+            may_rebuild: Arc::default(),
+            failed: None,
+        }
     }
 
     /// Writes a batch and makes it durable.

@@ -4,10 +4,10 @@
 //!
 //! ```text
 //! leader     Quorum::propose ─→ openraft ─┬→ log_store ─→ log_writer ─→ sled_store: sled, then fdatasync
-//!                                         └→ log_reader ─→ peer ─→ appends ─→ client ══ gRPC ══╗
+//!                                         └→ peer ─→ appends, log_reader ───→ client ══ gRPC ══╗
 //! follower   log_writer ←─ log_store ←─ openraft ←─ gate ←─ server ←═══════════════════════════╝
 //! each node  once a majority has the command: state_machine ─→ image/apply ─→ publisher
-//!                                                  └→ snapshot: one file, now and then
+//!                                                  └→ snapshot: one file, when `trimming` asks for it
 //! ```
 //!
 //! A failover of the controller. openraft's own election timers are off:
@@ -37,6 +37,7 @@ mod log_error;
 mod log_reader;
 pub mod log_store;
 mod log_writer;
+mod patience;
 mod peer;
 pub(crate) mod recovery_files;
 pub mod reserve;
@@ -45,7 +46,9 @@ pub mod server;
 mod simulated_store;
 mod sled_store;
 pub mod snapshot;
+mod snapshot_body;
 pub(crate) mod state_machine;
 #[cfg(test)]
 mod storage_tests;
+pub(crate) mod trimming;
 pub mod types;

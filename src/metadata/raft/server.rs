@@ -1,6 +1,7 @@
 //! Raft calls from peers.
 
 use super::applied_times::AppliedTimes;
+use super::contacts::MemoryLimits;
 use super::election_state::PreVote;
 use super::failover::Failover;
 use super::gate::{Gate, Kind};
@@ -87,13 +88,18 @@ impl RaftService {
 
     fn encode_answer<T: Serialize>(&self, answer: &T) -> Result<Response<RaftMessage>, Status> {
         let payload = encode_message(answer).map_err(|e| Status::internal(e.to_string()))?;
-        Ok(Response::new(RaftMessage { payload, ..RaftMessage::default() }))
+        let limits = MemoryLimits::own();
+        let (metadata_bytes_max, logs_bytes_max) = (limits.metadata_bytes as u64, limits.logs_bytes as u64);
+        Ok(Response::new(RaftMessage { payload, metadata_bytes_max, logs_bytes_max, ..RaftMessage::default() }))
     }
 
     /// Checks that the pieces of a snapshot come in order, or again. A piece that would leave a hole is answered as
     /// openraft answers an unknown stream, so that the sender starts over. openraft itself would write at any offset
     /// that it is told.
-    fn check_piece(&self, piece: &InstallSnapshotRequest<Types>) -> Result<Result<(), InstallSnapshotError>, Status> {
+    fn check_piece(
+        &self,
+        piece: &InstallSnapshotRequest<RaftTypes>,
+    ) -> Result<Result<(), InstallSnapshotError>, Status> {
         let mut receiving = self.receiving.lock();
         let id = &piece.meta.snapshot_id;
         if piece.offset == 0 {
@@ -117,7 +123,7 @@ impl RaftService {
 ///
 /// A deposed leader can send such a request: its replication tasks run on for a moment, but no longer keep it from
 /// purging the entries that they are about to read.
-fn check_no_gap(request: &AppendEntriesRequest<Types>) -> Result<(), Status> {
+fn check_no_gap(request: &AppendEntriesRequest<RaftTypes>) -> Result<(), Status> {
     let next = request.prev_log_id.map_or(0, |previous| previous.index.saturating_add(1));
     match (next..=u64::MAX).zip(&request.entries).find(|(index, entry)| entry.log_id.index != *index) {
         Some((index, _)) => Err(Status::invalid_argument(format!("the request lacks entry {index} of the Raft log"))),
@@ -140,7 +146,7 @@ impl raft_server::Raft for RaftService {
     async fn append(&self, mut request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         let (leader_is_cut_off, confirmed_at_ms) = (request.get_ref().cut_off, request.get_ref().confirmed_at_ms);
         let times = std::mem::take(&mut request.get_mut().applied_at_ms);
-        let request: AppendEntriesRequest<Types> = self.decode_request(request)?;
+        let request: AppendEntriesRequest<RaftTypes> = self.decode_request(request)?;
         check_no_gap(&request)?;
         // A leader that is cut off commits nothing. It is not counted as heard, so that the voters that hear each other
         // elect another one.
@@ -155,7 +161,9 @@ impl raft_server::Raft for RaftService {
             .is_some_and(|committed| committed.leader_id == *request.vote.leader_id() && Some(committed) <= end);
         let (raft, vote, service) = (self.raft.clone(), request.vote, self.clone());
         let appending = async move {
-            if let Some(first) = request.entries.first() {
+            // Entries behind a gap are refused. Their times would hide those of the entries before them.
+            let follows = request.prev_log_id.map(|prev| prev.index) <= raft.metrics().borrow().last_log_index;
+            if let Some(first) = request.entries.first().filter(|_| follows) {
                 service.times.learn(RaftIndex(first.log_id.index), &times);
             }
             raft.append_entries(request).await
@@ -185,7 +193,7 @@ impl raft_server::Raft for RaftService {
     }
 
     async fn install_snapshot(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let request: InstallSnapshotRequest<Types> = self.decode_request(request)?;
+        let request: InstallSnapshotRequest<RaftTypes> = self.decode_request(request)?;
         self.failover.heard_leader(&request.vote);
         if let Err(mismatch) = self.check_piece(&request)? {
             return self.encode_answer(&Err::<(), _>(mismatch));

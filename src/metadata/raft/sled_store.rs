@@ -23,23 +23,38 @@
 //!
 //! Readers never wait for a sync. So the rules do not cover a read beside a large batch, or reads that fill a whole
 //! segment between two batches.
+//!
+//! sled hardly ever shortens its file. So after a burst the store copies its few keys into a new one:
+//!
+//! ```text
+//! rebuilt/db, durable ─→ db.new: from here on it is the store ─→ remove sled's indexes of the old file ─→ db
+//! ```
 
 use super::folder;
 use super::key_value::{KeyValueStore, Pairs, WriteBatch};
 use super::log_error::LogStoreError;
 use super::reserve::Reserve;
-use highwater_platform::disk::File;
-use highwater_platform::threads;
+use arc_swap::ArcSwap;
+use highwater_budget::{Share, pool};
+use highwater_platform::disk::{self, File};
+use highwater_platform::{clock, threads};
 use highwater_telemetry::timings;
 use parking_lot::Mutex;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SEGMENT_BYTES: usize = 1 << 20;
-const CACHE_BYTES: u64 = 16 << 20;
+/// sled also keeps a page in each of its 256 shards, and evicts late. So only a short log keeps its memory small.
+const CACHE_BYTES_MAX: usize = 16 << 20;
+const REBUILT_FOLDER: &str = "rebuilt";
+const REBUILT_FILE: &str = "db.new";
+/// A smaller file is not rebuilt.
+const REBUILD_BYTES_MIN: u64 = 4 << 20;
+const REBUILD_FREE_BYTES_MIN: u64 = 8 << 20;
+const REBUILD_INTERVAL_MIN: Duration = Duration::from_secs(30);
 /// How long to wait for an earlier holder's lock on the folder. A Raft core that was shut down lets go of it a little
 /// later.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -59,11 +74,16 @@ pub type SyncFile = Box<dyn FnMut(&File) -> io::Result<()> + Send>;
 
 pub(super) struct SledStore {
     dir: PathBuf,
+    open: ArcSwap<OpenSled>,
+    sync: Mutex<SyncFile>,
+    reserve: Arc<Reserve>,
+    rebuilt_at: Mutex<Option<Instant>>,
+}
+
+struct OpenSled {
     db: sled::Db,
     /// sled's file. fdatasync covers the whole file, whichever descriptor wrote it.
     file: File,
-    sync: Mutex<SyncFile>,
-    reserve: Arc<Reserve>,
 }
 
 impl SledStore {
@@ -75,6 +95,11 @@ impl SledStore {
             return Err(LogStoreError::Lossy(why));
         }
         folder::remove_half_made(dir)?;
+        let (names, listed) = (File::open_to_read(dir)?, disk::list(dir)?);
+        if listed.iter().any(|entry| entry.name == REBUILT_FILE) {
+            complete_rebuild(dir, &names, &listed)?;
+        }
+        disk::remove_dir_all(&dir.join(REBUILT_FOLDER))?;
         // sled is about to reuse the place of pages that a killed process had replaced, so the new pages have to be
         // durable.
         folder::sync_if_there(dir, "db")?;
@@ -84,28 +109,42 @@ impl SledStore {
         let file = File::open(&dir.join("db"))?;
         // sled reads this file at each open and gives up if it is torn, but never syncs it.
         let conf = File::open(&dir.join(folder::SLED_CONFIGURATION))?;
-        let names = File::open_to_read(dir)?;
         // A file that cannot be opened has lost nothing. One that cannot be synced may have.
         let synced = [&file, &conf, &names].into_iter().try_for_each(File::sync_all);
         synced.inspect_err(|e| folder::note_loss(dir, &e.to_string()))?;
         file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
-        Ok(SledStore { dir: dir.to_path_buf(), db, file, sync: Mutex::new(sync), reserve })
+        let open = ArcSwap::from_pointee(OpenSled { db, file });
+        Ok(SledStore { dir: dir.to_path_buf(), open, sync: Mutex::new(sync), reserve, rebuilt_at: Mutex::default() })
+    }
+
+    /// Copies all keys into a new store in `folder`, durably.
+    fn copy_to(&self, folder: &Path) -> Result<OpenSled, LogStoreError> {
+        disk::remove_dir_all(folder)?;
+        let copy = OpenSled { db: open_sled(folder)?, file: File::open(&folder.join("db"))? };
+        for pair in self.open.load().db.iter() {
+            let (key, value) = pair?;
+            copy.db.insert(key, value)?;
+        }
+        copy.db.flush()?;
+        copy.file.sync_all()?;
+        copy.file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
+        Ok(copy)
     }
 
     fn make_durable(&self) -> Result<(), LogStoreError> {
-        self.db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
-        let synced = timings::METADATA_SYNC.time(|| (self.sync.lock())(&self.file));
+        self.open.load().db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
+        let synced = timings::METADATA_SYNC.time(|| (self.sync.lock())(&self.open.load().file));
         Ok(synced.inspect_err(|error| folder::note_loss(&self.dir, &error.to_string()))?)
     }
 }
 
 impl KeyValueStore for SledStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, LogStoreError> {
-        Ok(self.db.get(key)?.map(|value| value.to_vec()))
+        Ok(self.open.load().db.get(key)?.map(|value| value.to_vec()))
     }
 
     fn range(&self, keys: Range<&[u8]>) -> Pairs<'_> {
-        let found = self.db.range(keys);
+        let found = self.open.load().db.range(keys);
         Box::new(found.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec())).map_err(LogStoreError::Sled)))
     }
 
@@ -124,20 +163,60 @@ impl KeyValueStore for SledStore {
         if is_large {
             self.make_durable()?;
         }
-        self.db.apply_batch(changes).map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
+        self.open
+            .load()
+            .db
+            .apply_batch(changes)
+            .map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
         self.make_durable()
     }
 
     fn keep_space(&self) {
         self.reserve.adjust();
-        self.file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
+        self.open.load().file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
     }
+
+    fn shrink(&self) -> Result<(), LogStoreError> {
+        let is_due = self.rebuilt_at.lock().is_none_or(|at| clock::now() >= at + REBUILD_INTERVAL_MIN)
+            && self.open.load().file.len().is_ok_and(|bytes| bytes >= REBUILD_BYTES_MIN)
+            && disk::free_space(&self.dir).is_ok_and(|free| free >= REBUILD_FREE_BYTES_MIN);
+        if !is_due {
+            return Ok(());
+        }
+        *self.rebuilt_at.lock() = Some(clock::now());
+        let (dir, folder) = (&self.dir, self.dir.join(REBUILT_FOLDER));
+        match self.copy_to(&folder).and_then(|copy| Ok((copy, File::open_to_read(dir)?, disk::list(dir)?))) {
+            // These steps need no further descriptor.
+            Ok((copy, names, listed)) => {
+                let renamed = disk::rename(&folder.join("db"), &dir.join(REBUILT_FILE));
+                let completed = renamed.and_then(|()| complete_rebuild(dir, &names, &listed));
+                completed.map_err(|error| LogStoreError::Io(error).note_failed_write(dir))?;
+                self.open.store(Arc::new(copy));
+            }
+            Err(error) => logging::warn!(%error, "cannot shorten the file of the metadata log; will try again"),
+        }
+        // If this fails, the next rebuild or start removes the directory.
+        let _ = disk::remove_dir_all(&folder);
+        Ok(())
+    }
+}
+
+/// Lets the rebuilt file replace the old one. `names` is the open directory, and `listed` its content.
+fn complete_rebuild(dir: &Path, names: &File, listed: &[disk::Entry]) -> io::Result<()> {
+    names.sync_all()?;
+    for index in listed.iter().filter(|entry| entry.name.starts_with("snap.")) {
+        disk::remove_file(&dir.join(&index.name))?;
+    }
+    names.sync_all()?;
+    disk::rename(&dir.join(REBUILT_FILE), &dir.join("db"))?;
+    names.sync_all()
 }
 
 #[allow(clippy::disallowed_methods, reason = "sled stands behind KeyValueStore, which a simulation replaces")]
 fn open_sled(dir: &Path) -> Result<sled::Db, LogStoreError> {
+    let cache_bytes = (pool(Share::Raft).capacity() / 4).clamp(SEGMENT_BYTES, CACHE_BYTES_MAX) as u64;
     let config =
-        sled::Config::new().path(dir).segment_size(SEGMENT_BYTES).cache_capacity(CACHE_BYTES).flush_every_ms(None);
+        sled::Config::new().path(dir).segment_size(SEGMENT_BYTES).cache_capacity(cache_bytes).flush_every_ms(None);
     let mut waited = Duration::ZERO;
     loop {
         match config.open() {

@@ -6,16 +6,19 @@
 //!
 //! The body is the encoded image, and is also sent to followers as it is. The file is replaced atomically, and it is
 //! durable before the log is purged below it.
+//!
+//! The store keeps this file and the next one open, so a snapshot seldom needs a free descriptor.
 
-use super::folder;
+use super::folder::{self, Replacement};
 use super::reserve::Reserve;
+use super::snapshot_body::{BUFFER_BYTES, SnapshotBody, StoredBody};
 use super::types::*;
 use crate::image::Image;
-use crate::image::layout::decode_image;
-use highwater_platform::disk;
+use crate::image::layout::{check_size, read_image, write_image};
+use highwater_platform::disk::{self, File};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use std::io;
+use std::io::{self, BufReader, BufWriter, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -50,16 +53,16 @@ struct Header {
 /// A snapshot as it was read back.
 pub(crate) type StoredSnapshot = (SnapshotMeta, Image);
 
-/// The node's one snapshot file.
 /// The last entry that the snapshot on disk covers, or the reason why a received snapshot was not stored.
 pub(crate) type StoredEnd = Result<Option<LogId>, String>;
 
+/// The node's one snapshot file.
 pub(crate) struct SnapshotStore {
     folder: PathBuf,
     reserve: Arc<Reserve>,
-    /// The metadata of the snapshot in the file. Locked while the file is written, so that there is one writer at a
-    /// time.
-    current: Mutex<Option<SnapshotMeta>>,
+    current: Mutex<Option<(SnapshotMeta, StoredBody)>>,
+    /// The empty file for the next snapshot. Locked while that is written, so that there is one writer at a time.
+    next: Mutex<Option<Replacement>>,
     pub stored_end: watch::Sender<StoredEnd>,
 }
 
@@ -70,46 +73,153 @@ impl SnapshotStore {
         reserve: Arc<Reserve>,
     ) -> Result<(Arc<SnapshotStore>, Option<StoredSnapshot>), SnapshotError> {
         folder::create(&folder)?;
-        let store =
-            SnapshotStore { folder, reserve, current: Mutex::new(None), stored_end: watch::Sender::new(Ok(None)) };
-        let kept = match store.read()? {
-            None => None,
-            Some((meta, body)) => Some((meta, decode_image(&body)?)),
+        let current = match File::open_to_read(&folder.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            file => Some(check_file(file?)?),
         };
-        *store.current.lock() = kept.as_ref().map(|(meta, _)| meta.clone());
-        store.stored_end.send_modify(|end| *end = Ok(kept.as_ref().and_then(|(meta, _)| meta.last_log_id)));
-        Ok((Arc::new(store), kept))
+        let kept =
+            current.as_ref().map(|(meta, body)| image_of(body).map(|image| (meta.clone(), image))).transpose()?;
+        let stored_end = watch::Sender::new(Ok(kept.as_ref().and_then(|(meta, _)| meta.last_log_id)));
+        let (current, next) = (Mutex::new(current), Mutex::new(Replacement::open(&folder, FILE).ok()));
+        Ok((Arc::new(SnapshotStore { folder, reserve, current, next, stored_end }), kept))
     }
 
-    /// The file's meta and body.
-    pub(crate) fn read(&self) -> Result<Option<(SnapshotMeta, Vec<u8>)>, SnapshotError> {
-        let Some(mut bytes) = folder::read(&self.folder.join(FILE), FILE_BYTES_MAX)? else { return Ok(None) };
-        let (meta, body_at) = check(&bytes)?;
-        Ok(Some((meta, bytes.split_off(body_at))))
+    pub(super) fn current(&self) -> Option<Snapshot> {
+        let (meta, body) = self.current.lock().clone()?;
+        Some(Snapshot { meta, snapshot: Box::new(SnapshotBody::of(body)) })
     }
 
-    /// Saves a snapshot. If a newer one was installed while this one was built, this one is dropped: the file never
-    /// goes back.
-    pub(crate) fn save(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), SnapshotError> {
-        let mut current = self.current.lock();
-        if current.as_ref().is_some_and(|kept| kept.last_log_id > meta.last_log_id) {
-            return Ok(());
+    pub(crate) fn bytes(&self) -> u64 {
+        self.current.lock().as_ref().map_or(0, |(_, body)| body.bytes_left())
+    }
+
+    pub(super) fn save(&self, meta: &SnapshotMeta, image: &Image) -> Result<StoredBody, SnapshotError> {
+        self.replace(meta, |file| {
+            let body = self.write(file, meta, &|into| write_image(image, into))?;
+            Ok((body.clone(), body))
+        })
+    }
+
+    /// Saves the snapshot of a leader, unless it cannot be decoded. Frees its bytes before it decodes the image from the
+    /// file, because the old image is in memory too.
+    pub(super) fn install(&self, meta: &SnapshotMeta, sent: &mut SnapshotBody) -> Result<Image, SnapshotError> {
+        self.replace(meta, |file| {
+            let body = self.write(file, meta, &|into| match sent.stored.clone() {
+                Some(mut stored) => io::copy(&mut stored, into).map(drop),
+                None => into.write_all(&sent.received),
+            })?;
+            *sent = SnapshotBody::of(body.clone());
+            Ok((image_of(&body)?, body))
+        })
+    }
+
+    /// Lets `fill` write the next file. If a newer snapshot was installed while this one was built, this one is dropped:
+    /// the file never goes back.
+    fn replace<T>(
+        &self,
+        meta: &SnapshotMeta,
+        fill: impl FnOnce(&Arc<File>) -> Result<(T, StoredBody), SnapshotError>,
+    ) -> Result<T, SnapshotError> {
+        let mut next = self.next.lock();
+        let opened = next.take().map_or_else(|| Replacement::open(&self.folder, FILE), Ok)?;
+        let temporary = opened.temporary.clone();
+        let replaced = fill(&opened.file).and_then(|(result, body)| {
+            if self.current.lock().as_ref().is_none_or(|(kept, _)| kept.last_log_id <= meta.last_log_id) {
+                opened.publish()?;
+                // Closing the old file frees its blocks, which may take long. So that happens outside of the lock.
+                let _old = self.current.lock().replace((meta.clone(), body));
+                self.stored_end.send_modify(|end| end.iter_mut().for_each(|end| *end = meta.last_log_id));
+            }
+            Ok(result)
+        });
+        if let Err(SnapshotError::Io(error)) = &replaced {
+            folder::note_failed_replacement(&self.folder, FILE, error);
+            // The next try may still read from this file, so it gets a new one.
+            let _ = disk::remove_file(&temporary);
         }
-        let head = head(meta, body)?;
-        self.reserve.make_room((head.len() + body.len()) as u64);
-        folder::replace(&self.folder, FILE, &[&head, body]).map_err(|error| {
-            if disk::is_full(&error) { SnapshotError::Full(self.folder.clone()) } else { error.into() }
-        })?;
-        *current = Some(meta.clone());
-        self.stored_end.send_modify(|end| end.iter_mut().for_each(|end| *end = meta.last_log_id));
+        // This takes the descriptors that were just freed.
+        *next = Replacement::open(&self.folder, FILE).ok();
+        replaced.map_err(|error| match error {
+            SnapshotError::Io(error) if disk::is_full(&error) => SnapshotError::Full(self.folder.clone()),
+            other => other,
+        })
+    }
+
+    /// Writes the body and then the head before it, and makes both durable. The head's length depends on the body's size
+    /// and checksum. The first guess is wrong for a small body, which is then written again.
+    fn write(
+        &self,
+        file: &Arc<File>,
+        meta: &SnapshotMeta,
+        write_body: &dyn Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<StoredBody, SnapshotError> {
+        let mut head = head_of(meta, u32::MAX.into(), u64::MAX)?;
+        loop {
+            let (start, crc) = (head.len() as u64, crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme));
+            let mut into =
+                BufWriter::with_capacity(BUFFER_BYTES, BodyWriter { file, reserve: &self.reserve, end: start, crc });
+            write_body(&mut into).and_then(|()| into.flush())?;
+            let BodyWriter { end, crc, .. } = into.into_parts().0;
+            let body = StoredBody { file: file.clone(), start, end, crc: crc.finalize() };
+            check_size(body.bytes_left())?;
+            head = head_of(meta, body.bytes_left(), body.crc)?;
+            if head.len() as u64 == start {
+                file.write_at(&head, 0)?;
+                file.set_len(end)?;
+                file.sync_data()?;
+                return Ok(body);
+            }
+        }
+    }
+}
+
+struct BodyWriter<'a> {
+    file: &'a File,
+    reserve: &'a Reserve,
+    end: u64,
+    crc: crc_fast::Digest,
+}
+
+impl Write for BodyWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.reserve.make_room(bytes.len() as u64);
+        self.file.write_at(bytes, self.end)?;
+        self.crc.update(bytes);
+        self.end += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
+fn image_of(body: &StoredBody) -> Result<Image, CodecError> {
+    read_image(&mut BufReader::with_capacity(BUFFER_BYTES, body.clone()), body.bytes_left())
+}
+
+/// As [`check`], without holding the file in memory.
+fn check_file(file: File) -> Result<(SnapshotMeta, StoredBody), SnapshotError> {
+    let end = file.len()?;
+    let (header, start) = parse(&file.read_vec_at((PREFIX_BYTES + HEADER_BYTES_MAX).min(end as usize), 0)?)?;
+    let body = StoredBody { file: Arc::new(file), start: start as u64, end, crc: header.body_crc };
+    if body.bytes_left() != header.body_bytes {
+        return Err(SnapshotError::Damaged("its length is wrong"));
+    }
+    check_body(&body).map(|()| (header.meta, body))
+}
+
+pub(super) fn check_body(body: &StoredBody) -> Result<(), SnapshotError> {
+    if body.is_whole()? { Ok(()) } else { Err(SnapshotError::Damaged("its checksum is wrong")) }
+}
+
 /// Returns the bytes that come before `body` in the file.
 pub(super) fn head(meta: &SnapshotMeta, body: &[u8]) -> Result<Vec<u8>, CodecError> {
-    let header = Header { meta: meta.clone(), body_bytes: body.len() as u64, body_crc: crc_fast::crc64_nvme(body) };
-    let header = encode(&header, HEADER_BYTES_MAX)?;
+    head_of(meta, body.len() as u64, crc_fast::crc64_nvme(body))
+}
+
+fn head_of(meta: &SnapshotMeta, body_bytes: u64, body_crc: u64) -> Result<Vec<u8>, CodecError> {
+    let header = encode(&Header { meta: meta.clone(), body_bytes, body_crc }, HEADER_BYTES_MAX)?;
     let length = u32::try_from(header.len()).expect("bounded above").to_be_bytes();
     Ok([&MAGIC[..], &length, &crc_fast::crc32_iscsi(&header).to_be_bytes(), &header].concat())
 }
@@ -145,7 +255,7 @@ fn parse(bytes: &[u8]) -> Result<(Header, usize), SnapshotError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::layout::encode_image;
+    use crate::image::layout::{decode_image, encode_image};
     use highwater_ids::RaftIndex;
 
     fn meta(index: u64) -> SnapshotMeta {
@@ -159,9 +269,9 @@ mod tests {
         let (store, kept) = SnapshotStore::open(folder.path().into(), Reserve::none(folder.path())).unwrap();
         assert!(kept.is_none());
         let image = Image { index: RaftIndex(7), ..Image::default() };
-        store.save(&meta(7), &encode_image(&image).unwrap()).unwrap();
+        store.save(&meta(7), &image).unwrap();
         let older = Image { index: RaftIndex(3), ..Image::default() };
-        store.save(&meta(3), &encode_image(&older).unwrap()).unwrap();
+        store.save(&meta(3), &older).unwrap();
 
         let (_, kept) = SnapshotStore::open(folder.path().into(), Reserve::none(folder.path())).unwrap();
         assert_eq!(kept, Some((meta(7), image)));
@@ -171,15 +281,17 @@ mod tests {
     fn any_damage_is_seen() {
         let folder = tempfile::tempdir().unwrap();
         let (store, _) = SnapshotStore::open(folder.path().into(), Reserve::none(folder.path())).unwrap();
-        store.save(&meta(7), &encode_image(&Image::default()).unwrap()).unwrap();
+        store.save(&meta(7), &Image::default()).unwrap();
         let whole = folder::read(&folder.path().join(FILE), 1 << 20).unwrap().unwrap();
+        assert!(check(&whole).is_ok());
+        let is_refused = || check_file(File::open(&folder.path().join(FILE)).unwrap()).is_err();
         for at in 0..whole.len() {
             let mut bad = whole.clone();
             bad[at] ^= 0x40;
             folder::replace(folder.path(), FILE, &[&bad]).unwrap();
-            assert!(store.read().is_err(), "a flipped bit in byte {at} went unseen");
+            assert!(is_refused(), "a flipped bit in byte {at} went unseen");
             folder::replace(folder.path(), FILE, &[&whole[..at]]).unwrap();
-            assert!(store.read().is_err(), "the file cut at {at} passed");
+            assert!(is_refused(), "the file cut at {at} passed");
         }
     }
 

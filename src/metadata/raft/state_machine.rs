@@ -3,21 +3,31 @@
 use super::applied_times::AppliedTimes;
 use super::reserve::Reserve;
 use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd};
+use super::snapshot_body::SnapshotBody;
+use super::trimming::Trimming;
 use super::types::*;
 use crate::command::Answer;
 use crate::event::IndexedEvent;
 use crate::image::Image;
-use crate::image::layout::{decode_image, encode_image};
 use crate::levels::Level;
 use crate::publisher::Publisher;
+use highwater_budget::{Share, pool};
 use highwater_ids::RaftIndex;
-use highwater_platform::{random, simulated, threads};
+use highwater_platform::backoff::Backoff;
+use highwater_platform::{clock, disk, random, simulated, threads};
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use std::io::Cursor;
+use parking_lot::Mutex;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+/// Entries that are kept behind a snapshot, for followers that are a little behind.
+const KEPT_ENTRIES: u64 = 1_000;
+/// The most bytes of entries between two snapshots of a small image, however much memory the node has.
+const STEP_BYTES_MAX: usize = 8 << 20;
+const SHORTAGE_PAUSES: Backoff = Backoff::from_millis(100, 5_000);
 
 /// The replicated state. It is in memory, except for the snapshot; entries after that are applied again from the log at
 /// the start.
@@ -27,7 +37,8 @@ pub(crate) struct StateMachine {
     image: Image,
     last_applied: Option<LogId>,
     membership: Membership,
-    snapshots: Arc<SnapshotStore>,
+    pub snapshots: Arc<SnapshotStore>,
+    pub trimming: Arc<Mutex<Trimming>>,
     reserve: Arc<Reserve>,
     publisher: Arc<Publisher>,
     times: Arc<AppliedTimes>,
@@ -49,7 +60,10 @@ impl StateMachine {
         if last_applied.is_some() {
             publisher.replace(image.clone());
         }
-        Ok(StateMachine { image, last_applied, membership, snapshots, reserve, publisher, times })
+        let step_bytes = (pool(Share::Raft).capacity() / 8).min(STEP_BYTES_MAX) as u64;
+        let kept_entries = simulated::limit("kept entries", KEPT_ENTRIES) as usize;
+        let trimming = Arc::new(Mutex::new(Trimming::new(step_bytes, kept_entries, clock::now())));
+        Ok(StateMachine { image, last_applied, membership, snapshots, trimming, reserve, publisher, times })
     }
 
     pub(crate) fn stored_end(&self) -> watch::Receiver<StoredEnd> {
@@ -90,25 +104,39 @@ pub(crate) struct SnapshotBuilder {
     snapshots: Arc<SnapshotStore>,
 }
 
-fn snapshot_failed(write: bool, why: &(impl std::error::Error + 'static)) -> StorageError {
-    let why = AnyError::new(why);
-    if write { StorageIoError::write_snapshot(None, why) } else { StorageIoError::read_snapshot(None, why) }.into()
+fn snapshot_failed(why: &SnapshotError) -> StorageError {
+    StorageIoError::write_snapshot(None, AnyError::new(why)).into()
 }
 
-impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let (image, meta, snapshots) = (self.image.clone(), self.meta.clone(), self.snapshots.clone());
-        let built = threads::spawn_blocking(move || {
-            let body = encode_image(&image)?;
-            snapshots.save(&meta, &body)?;
-            Ok::<_, SnapshotError>(body)
-        });
-        let body = built.await.map_err(|e| snapshot_failed(true, &e))?.map_err(|e| snapshot_failed(true, &e))?;
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: Box::new(Cursor::new(body)) })
+/// Runs `store` on a thread, and again after each shortage. openraft would end the node at the first error.
+async fn outlast_shortages<T: Send + 'static>(
+    waits_for_space: bool,
+    mut store: impl FnMut() -> Result<T, SnapshotError> + Send + 'static,
+) -> Result<T, SnapshotError> {
+    let mut pauses = SHORTAGE_PAUSES;
+    loop {
+        let stored;
+        (stored, store) = threads::spawn_blocking(move || (store(), store)).await.map_err(io::Error::from)?;
+        let error = match stored {
+            Err(SnapshotError::Io(error)) if disk::is_transient(&error) => error,
+            Err(SnapshotError::Full(_)) if waits_for_space => io::ErrorKind::StorageFull.into(),
+            stored => return stored,
+        };
+        logging::warn!(%error, "cannot write a snapshot of the metadata; will try again");
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }
 
-impl RaftStateMachine<Types> for StateMachine {
+impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
+    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+        let (image, meta, snapshots) = (self.image.clone(), self.meta.clone(), self.snapshots.clone());
+        let body =
+            outlast_shortages(true, move || snapshots.save(&meta, &image)).await.map_err(|e| snapshot_failed(&e))?;
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: Box::new(SnapshotBody::of(body)) })
+    }
+}
+
+impl RaftStateMachine<RaftTypes> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
@@ -120,10 +148,15 @@ impl RaftStateMachine<Types> for StateMachine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut events = Vec::new();
-        let answers = entries.into_iter().map(|entry| self.apply_one(entry, &mut events)).collect();
+        let (mut answers, mut events, mut all_bytes) = (Vec::new(), Vec::new(), 0);
+        for entry in entries {
+            let (index, bytes, before) = (entry.log_id.index, encoded_size(&entry).unwrap_or_default(), events.len());
+            answers.push(self.apply_one(entry, &mut events));
+            self.trimming.lock().note_applied(index, bytes, (events.len() - before) as u64);
+            all_bytes += bytes as usize;
+        }
         self.reserve.cover_schemas(self.image.schemas.bytes);
-        self.publisher.advance(self.image.clone(), events);
+        self.publisher.advance(self.image.clone(), events, all_bytes);
         Ok(answers)
     }
 
@@ -136,27 +169,24 @@ impl RaftStateMachine<Types> for StateMachine {
         SnapshotBuilder { image: self.image.clone(), meta, snapshots: self.snapshots.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::new(Cursor::new(Vec::new())))
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotBody>, StorageError> {
+        Ok(Box::default())
     }
 
     /// Makes the snapshot durable before it publishes the image.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
+        mut snapshot: Box<SnapshotBody>,
     ) -> Result<(), StorageError> {
         simulated::reached("snapshot installed");
         let (kept, snapshots) = (meta.clone(), self.snapshots.clone());
-        let installed = threads::spawn_blocking(move || {
-            let body = snapshot.into_inner();
-            let image = decode_image(&body)?;
-            snapshots.save(&kept, &body)?;
-            Ok::<_, SnapshotError>(image)
-        });
-        let image = installed.await.map_err(|e| snapshot_failed(true, &e))?.map_err(|error| {
+        // Two images are in memory for a moment, so caches and buffers must give way.
+        let _second_image = pool(Share::Metadata).charge(self.publisher.image_bytes() + 2 * snapshot.received.len());
+        let installed = outlast_shortages(false, move || snapshots.install(&kept, &mut snapshot));
+        let image = installed.await.map_err(|error| {
             self.snapshots.stored_end.send_modify(|end| *end = Err(error.to_string()));
-            snapshot_failed(true, &error)
+            snapshot_failed(&error)
         })?;
         self.image = image;
         self.last_applied = meta.last_log_id;
@@ -166,9 +196,6 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let snapshots = self.snapshots.clone();
-        let read = threads::spawn_blocking(move || snapshots.read());
-        let kept = read.await.map_err(|e| snapshot_failed(false, &e))?.map_err(|e| snapshot_failed(false, &e))?;
-        Ok(kept.map(|(meta, body)| Snapshot { meta, snapshot: Box::new(Cursor::new(body)) }))
+        Ok(self.snapshots.current())
     }
 }

@@ -13,6 +13,7 @@ use crate::publisher::Publisher;
 use highwater_ids::*;
 use highwater_platform::clock;
 use highwater_platform::disk::File;
+use highwater_platform::disk::faults::{self, Fault, Operation};
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader, RaftSnapshotBuilder};
@@ -32,7 +33,7 @@ fn machine(folder: &Path) -> StateMachine {
     open(folder, Arc::new(Publisher::new()))
 }
 
-impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
+impl StoreBuilder<RaftTypes, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError> {
         let folder = tempfile::tempdir().unwrap();
         let log = LogStore::open(folder.path()).unwrap();
@@ -279,4 +280,74 @@ async fn a_purge_waits_until_the_received_snapshot_is_on_disk() {
     let (purged, installed) =
         tokio::join!(log.purge(log_id(9)), follower.install_snapshot(&snapshot.meta, Box::default()));
     assert!(purged.is_err() && installed.is_err(), "an empty snapshot cannot be decoded");
+}
+
+#[tokio::test]
+async fn a_snapshot_needs_no_new_file_at_first_and_then_waits_for_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut machine = machine(folder.path());
+    let fault = Fault { operation: Operation::Create, kind: std::io::ErrorKind::QuotaExceeded, bytes_left: 0 };
+    let shortage = faults::arm(folder.path(), fault);
+    machine.apply([entry(1, 100_000)]).await.unwrap();
+    machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    machine.apply([entry(2, 10)]).await.unwrap();
+    let mut builder = machine.get_snapshot_builder().await;
+    let mut building = std::pin::pin!(builder.build_snapshot());
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut building).await.is_err());
+    assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta.last_log_id, Some(log_id(1)));
+    drop(shortage);
+    assert_eq!(building.await.unwrap().meta.last_log_id, Some(log_id(2)));
+}
+
+#[tokio::test]
+async fn only_entries_that_the_request_names_are_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(folder.path()).unwrap();
+    log.blocking_append((0..10).map(|index| entry(index, 10))).await.unwrap();
+    let reader = log.reader();
+    let sent =
+        |prev, last, reach| reader.to_send(prev, log_id(last), reach).map(|(prev, entries)| (prev, entries.len()));
+    assert_eq!(sent(Some(log_id(2)), 8, 1), Some((Some(log_id(7)), 1)));
+    assert_eq!(sent(Some(log_id(2)), 8, 16), Some((Some(log_id(2)), 6)));
+    assert_eq!(sent(None, 8, u64::MAX), Some((None, 9)));
+    // The leader is deposed.
+    log.truncate(log_id(8)).await.unwrap();
+    let newer = LogId::new(CommittedLeaderId::new(2, RaftNodeId::from(2)), 8);
+    log.blocking_append([Entry { log_id: newer, ..entry(8, 10) }]).await.unwrap();
+    log.purge(log_id(3)).await.unwrap();
+    assert_eq!([sent(Some(log_id(5)), 8, 16), sent(Some(log_id(2)), 7, 16)], [None, None]);
+    assert_eq!(sent(Some(log_id(3)), 7, 16), Some((Some(log_id(3)), 4)));
+    assert!(reader.failure.get().is_none());
+}
+
+#[test]
+fn a_rebuild_shortens_the_file_and_may_end_at_any_step() {
+    for steps in 0.. {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || SledStore::open(folder.path(), Reserve::none(folder.path()), Box::new(|_| Ok(()))).unwrap();
+        let write = |store: &SledStore, keys: std::ops::Range<u16>, value: Option<Vec<u8>>| {
+            let changes = keys.map(|key| (key.to_be_bytes().to_vec(), value.clone())).collect();
+            store.write(WriteBatch { changes, bytes: 0 }).unwrap();
+        };
+        let file_bytes = || std::fs::metadata(folder.path().join("db")).unwrap().len();
+        write(&open(), 0..1_100, Some(vec![7; 4_000]));
+        // sled writes an index of its file when it opens it again.
+        let store = open();
+        write(&store, 0..1_090, None);
+        assert!(file_bytes() > 4 << 20);
+        let end = faults::end_after(folder.path(), steps);
+        let is_complete = store.shrink().is_ok();
+        drop(end);
+        if is_complete {
+            write(&store, 0..1, Some(vec![7; 4_000]));
+        }
+        drop(store);
+        let store = open();
+        let values = Vec::from_iter(store.range(&[0][..]..&[255][..]).map(|pair| pair.unwrap().1));
+        assert!(values == vec![vec![7; 4_000]; 10 + usize::from(is_complete)], "after {steps} steps");
+        if is_complete {
+            assert!(steps >= 3 && file_bytes() <= 2 << 20, "{steps} steps, {} bytes", file_bytes());
+            return;
+        }
+    }
 }

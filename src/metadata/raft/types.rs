@@ -1,12 +1,12 @@
 //! The types that openraft works with, and the bounds of its messages.
 
+use super::snapshot_body::SnapshotBody;
 use crate::command::{Answer, Command};
 pub use crate::encoding::{CodecError, decode, digest, encode, encoded_size};
 use highwater_ids::{BrokerId, DirectoryId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::io::Cursor;
 
 /// A Raft identity. A node whose folder was wiped is a different node (KIP-853).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -30,24 +30,24 @@ pub struct RaftNode {
 
 openraft::declare_raft_types!(
     /// The metadata Raft group.
-    pub Types:
+    pub RaftTypes:
         D = Command,
         R = Answer,
         NodeId = RaftNodeId,
         Node = RaftNode,
-        Entry = openraft::Entry<Types>,
-        SnapshotData = Cursor<Vec<u8>>,
+        Entry = openraft::Entry<RaftTypes>,
+        SnapshotData = SnapshotBody,
         AsyncRuntime = openraft::TokioRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<Types>;
-pub type Entry = openraft::Entry<Types>;
+pub(crate) type Raft = openraft::Raft<RaftTypes>;
+pub type Entry = openraft::Entry<RaftTypes>;
 pub type LogId = openraft::LogId<RaftNodeId>;
 pub type Vote = openraft::Vote<RaftNodeId>;
 pub(crate) type Membership = openraft::StoredMembership<RaftNodeId, RaftNode>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<RaftNodeId, RaftNode>;
 pub type SnapshotMeta = openraft::SnapshotMeta<RaftNodeId, RaftNode>;
-pub(crate) type Snapshot = openraft::Snapshot<Types>;
+pub(crate) type Snapshot = openraft::Snapshot<RaftTypes>;
 pub(crate) type StorageError = openraft::StorageError<RaftNodeId>;
 pub(crate) type StorageIoError = openraft::StorageIOError<RaftNodeId>;
 

@@ -5,12 +5,26 @@ use super::state::{ID_BYTES, Schemas, Subject, as_guid, settings_bytes};
 use crate::encoding::CodecError;
 use highwater_proto::metadata::{self as stored, StoredContext, StoredSchema, StoredSubject};
 use prost::Message;
+use std::mem::take;
 use std::sync::Arc;
 
 impl Schemas {
     pub fn encode(&self) -> Vec<u8> {
-        let schemas = self.schemas.values().map(|schema| StoredSchema::clone(schema)).collect();
-        stored::Schemas { schemas, ..self.outline() }.encode_to_vec()
+        let mut bytes = Vec::new();
+        self.encoded_pieces().for_each(|piece| bytes.extend(piece));
+        bytes
+    }
+
+    /// Returns the bytes of [`Schemas::encode`], one schema at a time. The fields stand in the order of their numbers.
+    pub(crate) fn encoded_pieces(&self) -> impl Iterator<Item = Vec<u8>> {
+        let (mut head, mut tail) = (self.outline(), stored::Schemas::default());
+        (tail.contexts, tail.subjects) = (take(&mut head.contexts), take(&mut head.subjects));
+        tail.settings = take(&mut head.settings);
+        let alone = |schema: &Arc<StoredSchema>| stored::Schemas {
+            schemas: vec![StoredSchema::clone(schema)],
+            ..Default::default()
+        };
+        [head].into_iter().chain(self.schemas.values().map(alone)).chain([tail]).map(|piece| piece.encode_to_vec())
     }
 
     /// Returns the bytes that the image's hash covers. The GUIDs stand in for the texts.

@@ -9,14 +9,14 @@ use highwater_ids::TopicPartition;
 use highwater_metadata::event::Event;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::MirrorState;
-use highwater_metadata::update::Update;
+use highwater_metadata::update::Updates;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::stop::stopped;
 use highwater_platform::threads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
@@ -156,7 +156,7 @@ impl Supervisor {
 }
 
 /// Resolves at the next image with other links or, if there are mirror topics, other leaders.
-async fn next_change(updates: &mut broadcast::Receiver<Update>, revision: u64, is_used: bool) {
+async fn next_change(updates: &mut Updates, revision: u64, is_used: bool) {
     loop {
         match updates.recv().await {
             Ok(update) => {

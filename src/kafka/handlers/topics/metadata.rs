@@ -20,7 +20,7 @@ use highwater_metadata::image::brokers::Broker;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::{Partition, Topic};
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError, TopicIntent};
-use highwater_metadata::update::Update;
+use highwater_metadata::update::Updates;
 use highwater_platform::clock;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -30,7 +30,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 /// The most topics that one request creates. The client asks again for the rest.
@@ -99,7 +98,7 @@ pub(crate) async fn image_after_fencing(services: &Services) -> Arc<Image> {
 async fn wait_for_fencing(
     newest: impl Fn() -> Arc<Image>,
     in_doubt: impl Fn(&Image) -> Option<Instant>,
-    subscribe: impl FnOnce() -> Receiver<Update>,
+    subscribe: impl FnOnce() -> Updates,
 ) -> Arc<Image> {
     let image = newest();
     let Some(until) = in_doubt(&image) else { return image };

@@ -314,6 +314,8 @@ proptest! {
             };
             let asked = matches!(command, Command::AlterReassignments { .. });
             check_epochs(&before, &image, damage, asked)?;
+            let bytes = |image: &Image| image.bytes_since(&Image::default());
+            prop_assert_eq!(image.bytes_since(&before), bytes(&image) - bytes(&before));
             if let (Some((broker, partition_id)), Answer::Elections(results)) = (damage, &applied.answer)
                 && results[0].is_ok()
                 && let Some(new) = image.partition(partition_id)

@@ -90,3 +90,14 @@ async fn what_a_killed_controller_takes() {
         kills(10, flushes).await;
     }
 }
+
+#[tokio::test]
+async fn a_fence_does_not_wait_behind_the_changes_of_clients() {
+    let cluster = Cluster::formed_on(&[5]).await;
+    let before = cluster.commit("before").await;
+    let fence = Command::FenceBrokers { brokers: Vec::new(), reason: crate::command::FenceReason::ConnectionLost };
+    let commands = std::iter::repeat_n(large(10), 25).chain([fence]);
+    let committed = futures::future::try_join_all(commands.map(|command| cluster.node(1).propose(command, PATIENCE)));
+    let places = Vec::from_iter(committed.await.unwrap().iter().map(|(index, _)| index.0 - before.0));
+    assert!(places[25] <= 2 && places[..25].is_sorted(), "{places:?}");
+}

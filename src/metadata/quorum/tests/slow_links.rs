@@ -60,3 +60,17 @@ async fn a_follower_far_behind_catches_up_over_a_thin_link() {
     assert!(cluster.node(behind).await_applied(index, PATIENCE).await, "2 MiB did not arrive");
     assert_eq!(cluster.node(leader).leadership().borrow().term, term, "nobody missed the leader meanwhile");
 }
+
+/// Half of this log would take over a minute on these links.
+#[tokio::test]
+async fn a_new_leader_does_not_send_old_entries_again() {
+    let mut cluster = Cluster::linked(3, Quality::round_trip(0));
+    cluster.form(3).await;
+    for n in 0..40 {
+        cluster.commit(&format!("{n}{}", "x".repeat(100_000))).await;
+    }
+    cluster.all_applied(cluster.commit("before").await).await;
+    cluster.links.values().for_each(|link| link.quality.lock().bytes_per_second = 30_000);
+    cluster.kill(cluster.controller().await);
+    cluster.all_applied(cluster.commit("after").await).await;
+}

@@ -1,5 +1,6 @@
 use super::*;
 use crate::handlers::testing::{self, OFFSETS, ORDERS};
+use highwater_metadata::update::{Update, UpdateSender};
 use highwater_wire::apis::METADATA;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use uuid::Uuid;
@@ -168,13 +169,13 @@ async fn an_answer_in_doubt_waits_for_the_fence() {
     fenced.brokers.get_mut(&BrokerId(2)).unwrap().fenced = true;
     let fenced = Arc::new(fenced);
     let newest = parking_lot::Mutex::new(image);
-    let (tell, _) = tokio::sync::broadcast::channel(4);
+    let tell = parking_lot::Mutex::new(UpdateSender::new(0));
     let until = clock::now() + Duration::from_secs(60);
     let doubt = |image: &Image| (!image.brokers[&BrokerId(2)].fenced).then_some(until);
-    let mut answer = std::pin::pin!(wait_for_fencing(|| newest.lock().clone(), doubt, || tell.subscribe()));
+    let mut answer = std::pin::pin!(wait_for_fencing(|| newest.lock().clone(), doubt, || tell.lock().subscribe()));
     assert!(futures::poll!(answer.as_mut()).is_pending(), "broker 2 is lost, and not fenced yet");
     *newest.lock() = fenced.clone();
-    tell.send(Update { image: fenced.clone(), events: Arc::new([]), resync: false }).ok().expect("it listens");
+    tell.lock().send(Update { image: fenced.clone(), events: Arc::new([]), resync: false }, 0);
     let told = tokio::time::timeout(Duration::from_secs(10), answer).await.expect("the fence is here");
     assert!(Arc::ptr_eq(&told, &fenced));
 }
@@ -182,13 +183,13 @@ async fn an_answer_in_doubt_waits_for_the_fence() {
 #[tokio::test]
 async fn an_answer_waits_once_however_often_contact_is_lost() {
     let image = Arc::new(testing::image());
-    let (tell, _) = tokio::sync::broadcast::channel(4);
+    let tell = parking_lot::Mutex::new(UpdateSender::new(0));
     // Contact is lost again at each check.
     let doubt = |_: &Image| Some(clock::now() + Duration::from_millis(50));
     let began = clock::now();
-    let answer = wait_for_fencing(|| image.clone(), doubt, || tell.subscribe());
+    let answer = wait_for_fencing(|| image.clone(), doubt, || tell.lock().subscribe());
     tokio::time::timeout(Duration::from_secs(10), answer).await.expect("each request has one deadline");
     assert!(began.elapsed() >= Duration::from_millis(50), "it waited for the fence");
-    let at_once = wait_for_fencing(|| image.clone(), |_| None, || tell.subscribe());
+    let at_once = wait_for_fencing(|| image.clone(), |_| None, || tell.lock().subscribe());
     assert!(futures::FutureExt::now_or_never(at_once).is_some(), "no leader is in doubt");
 }
