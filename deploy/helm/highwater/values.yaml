@@ -51,6 +51,7 @@ persistence:
   extraDisks: []
 
 # A CPU limit stalls a node for whole periods, and the page cache counts towards a memory limit. So there are none.
+# With limits.memory, a node keeps within that limit; see docs/sizing.md.
 resources:
   requests:
     cpu: 500m

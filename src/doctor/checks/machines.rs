@@ -137,7 +137,7 @@ pub(crate) fn open_files(facts: &Facts) -> Vec<Finding> {
             format!("The limit on open files is {max} on {}.", named("node", &nodes)),
         )
         .because(format!(
-            "Logs and connections may need {OPEN_FILES_WANTED}. At the limit a node accepts no connection."
+            "Logs and connections may need {OPEN_FILES_WANTED}. With fewer, the node has less room for clients."
         ))
         .mend(raise)
     }));
