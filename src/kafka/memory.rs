@@ -3,6 +3,8 @@
 use highwater_budget::{Lease, Pool, Share, node, pool};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 /// Bytes of a request, and of unwritten responses, that the lease of their connection covers.
 pub(crate) const COVERED_BYTES: usize = 4 << 10;
@@ -23,20 +25,23 @@ pub(crate) struct Pools {
     pub responses: Arc<Pool>,
     /// Other brokers never wait for memory. They are few, and producers wait for them.
     pub is_of_brokers: bool,
+    /// One permit for each large read that may be ready to run.
+    read_turns: Arc<Semaphore>,
 }
 
 impl Pools {
     pub(crate) fn of_node(is_of_brokers: bool) -> Pools {
         let [requests, handlers, responses] = [Share::Requests, Share::Handlers, Share::Responses]
             .map(|share| pool(if is_of_brokers { Share::Replication } else { share }).clone());
-        Pools { requests, handlers, responses, is_of_brokers }
+        let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        Pools { requests, handlers, responses, is_of_brokers, read_turns: Arc::new(Semaphore::new(2 * threads)) }
     }
 
     #[cfg(test)]
     pub(crate) fn with_limit(bytes: usize) -> Pools {
         let [requests, handlers, responses] =
             [Share::Requests, Share::Handlers, Share::Responses].map(|share| Pool::new(share, bytes));
-        Pools { requests, handlers, responses, is_of_brokers: false }
+        Pools { requests, handlers, responses, is_of_brokers: false, read_turns: Arc::new(Semaphore::new(2)) }
     }
 
     /// Returns how many bytes of records one more fetch may hold. The number shrinks as unwritten responses grow.
@@ -52,6 +57,9 @@ impl Pools {
         if self.is_of_brokers || has_priority && has_slack(&self.responses) {
             return self.responses.charge(bytes);
         }
+        // The scheduler runs tasks in order. Behind hundreds of large reads, each step of replication would take seconds.
+        let _turn = self.read_turns.acquire().await;
+        tokio::task::yield_now().await;
         self.responses.lease(bytes).await
     }
 }
@@ -89,4 +97,24 @@ pub(crate) fn unsent_bytes_max() -> usize {
 /// Returns the most entries of a table that only saves work, and that is emptied when it is full.
 pub(crate) fn memo_entries_max() -> usize {
     (node::limit().bytes >> 15).min(100_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    #[tokio::test]
+    async fn a_task_waits_behind_only_a_few_of_many_large_reads() {
+        let (pools, reads) = (Pools::with_limit(1 << 30), Arc::new(AtomicUsize::new(0)));
+        let read = |(pools, reads): (Pools, Arc<AtomicUsize>)| async move {
+            let _lease = pools.lease_records(1 << 20, false).await;
+            reads.fetch_add(1, Relaxed);
+        };
+        let crowd: Vec<_> = (0..500).map(|_| tokio::spawn(read((pools.clone(), reads.clone())))).collect();
+        let counted = reads.clone();
+        assert!(tokio::spawn(async move { counted.load(Relaxed) }).await.unwrap() < 10);
+        futures::future::join_all(crowd).await;
+        assert_eq!(reads.load(Relaxed), 500);
+    }
 }
