@@ -8,7 +8,7 @@ use std::io;
 
 /// The memory of a replica without its segments, and that of one segment.
 const REPLICA_BYTES: usize = 4_096;
-const SEGMENT_BYTES: usize = 768;
+const SEGMENT_BYTES: usize = 1_024;
 /// While memory is short, a log with this many segments rolls only those that hold an eighth of it.
 const MANY_SEGMENTS: usize = 16;
 const GROWTH_FRACTION: u64 = 8;
