@@ -247,6 +247,18 @@ impl Bucket {
         Ok(())
     }
 
+    /// Deletes all objects below a topic's directory. Only the names of one partition are in memory at a time.
+    pub async fn delete_topic(&self, directory: &str) -> Result<(), StoreError> {
+        let partitions = self.store().directories(directory).await?;
+        let mut directories = Vec::from_iter(partitions.iter().map(|partition| format!("{directory}/{partition}")));
+        directories.push(directory.to_string());
+        for directory in directories {
+            let objects = self.store().list(&directory, None).await?;
+            self.delete(objects.into_iter().map(|object| object.name).collect()).await?;
+        }
+        Ok(())
+    }
+
     pub fn deleted_objects(&self) -> u64 {
         self.0.deleted_objects.load(Ordering::Relaxed)
     }

@@ -12,6 +12,7 @@ use super::remote::CachedObjects;
 use super::revision::NextRevision;
 use super::scan::{SegmentScan, transfer_memory};
 use super::segment::SegmentBuilder;
+use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
 use highwater_log::config::LogConfig;
 use highwater_log::partition::compaction::detached::{BatchFilter, KeyReader};
@@ -53,6 +54,7 @@ pub async fn compact(next: &mut NextRevision, rules: &PassRules) -> Result<bool,
     let before = next.manifest.compaction;
     let Some(dirty) = dirty_part(&closed, before, rules) else { return Ok(false) };
 
+    let _keys_memory = pool(Share::Compaction).charge(rules.map_bytes_max);
     let mut filter = read_keys(&next.objects, &segments[dirty], before.clean_end, rules).await?;
     let clean_end = filter.covered_end();
     let covered = segments.partition_point(|segment| segment.base < clean_end);

@@ -151,8 +151,7 @@ impl Pass {
             store.remove_unfinished_writes(schemas::DIRECTORY).await;
         }
         for topic in &self.deleted_topics {
-            let objects = store.list(&format!("{TOPICS_DIRECTORY}/{topic}"), None).await?;
-            self.bucket.delete(objects.into_iter().map(|object| object.name).collect()).await?;
+            self.bucket.delete_topic(&format!("{TOPICS_DIRECTORY}/{topic}")).await?;
         }
         let entries = self.result.entries.iter();
         let work: Vec<_> = entries.map(|(id, entry)| self.collect_partition(*id, *entry)).collect();

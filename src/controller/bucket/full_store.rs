@@ -59,8 +59,7 @@ pub(super) async fn delete_records(quorum: &Quorum, bucket: &Bucket, image: &Ima
     }
     for topic in directories.iter().filter_map(|directory| directory.parse().ok().map(TopicId)) {
         if image.topic(topic).is_none() && present.topic(topic).is_none() {
-            let objects = store.list(&format!("{TOPICS_DIRECTORY}/{topic}"), None).await?;
-            bucket.delete(objects.into_iter().map(|object| object.name).collect()).await?;
+            bucket.delete_topic(&format!("{TOPICS_DIRECTORY}/{topic}")).await?;
         }
     }
 

@@ -41,6 +41,8 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// A problem is shown once it has lasted this long, so that a failover is none.
 const PROBLEM_AFTER: Duration = Duration::from_secs(3);
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Each batch on its way has a connection of its own.
+const CONNECTION_BYTES: usize = 32 << 10;
 const NO_CLOCK: &str = "cannot compare this broker's clock with those of most others, so no record is known to be due";
 
 /// The parts of the broker that all tasks use.
@@ -123,7 +125,7 @@ impl Task {
                     .await?;
                 if let Some((Planned { offsets, taken, batch: records }, ((target, _), _))) = planned.zip(planning) {
                     // The request is a second copy.
-                    memory.resize(2 * records.size());
+                    memory.resize(2 * records.size() + CONNECTION_BYTES);
                     scheduler.transfer = Some(series.next(scheduler.transfer.as_ref(), target, offsets));
                     self.store_step(&mut scheduler, taken).await?;
                     batch = Some((records, memory));
@@ -138,7 +140,7 @@ impl Task {
                         let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
                         let records;
                         (scheduler, records) = self.blocking(scheduler, move |it| it.batch_again(now_ms)).await?;
-                        memory.resize(2 * records.size());
+                        memory.resize(2 * records.size() + CONNECTION_BYTES);
                         (records, memory)
                     }
                 };

@@ -7,6 +7,7 @@ use crate::errors::{Code, ErrorReply};
 use bytes::Bytes;
 use highwater_ids::TopicPartition;
 use highwater_platform::backoff::Backoff;
+use highwater_share::error::ShareError;
 use highwater_share::fetch::{Fetch, PartitionFetch, Progress};
 use highwater_share::sessions::SessionKey;
 use highwater_share::types::{Acquired, Rules};
@@ -131,7 +132,11 @@ impl Gathering<'_> {
                     Some(fetch) => fetch,
                     None => {
                         // The load chooses the start of a new partition, so it must not wait for a fetch with room.
-                        let share = services.shares.load(group, entry.id)?;
+                        let share = match services.shares.load(group, entry.id) {
+                            // The fetch waits and tries again. After an error its client would ask again at once.
+                            Err(ShareError::NoMemory(_)) => return Ok(Progress::Reading),
+                            loaded => loaded?,
+                        };
                         if self.fetch.is_full() {
                             return Ok(Progress::Done);
                         }
