@@ -96,15 +96,15 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
             let request = decode(key, version, body)?;
             Started::Later(Box::pin(async move {
                 let mut timing = HandlerTiming::default();
-                let (context, noted) = (&context, &mut timing);
+                let mut held = context.pools().responses.charge(0);
+                let (context, noted, leased) = (&context, &mut timing, &mut held);
                 let response = verdict::answer(context, request, move |request| {
-                    share_records::fetch::handle(context, request, noted)
+                    share_records::fetch::handle(context, request, noted, leased)
                 })
                 .await;
                 count_errors(context.api(), &response);
                 match encode_reply(header.correlation_id, version, &response) {
                     Ok(segments) => {
-                        let held = context.pools().responses.charge(segments.iter().map(Bytes::len).sum());
                         Outcome::Reply(Reply::with_records(segments, held, share_records::fetch::sources(&response)))
                             .with_timing(timing)
                     }

@@ -10,6 +10,10 @@ use tokio::sync::Semaphore;
 pub(crate) const COVERED_BYTES: usize = 4 << 10;
 /// How long records stay in memory for a client that does not take them, while others wait for that memory.
 pub(crate) const TURN: Duration = Duration::from_millis(100);
+/// After a response with at most this many bytes of records, a consumer does not queue behind those that fetch more.
+pub(crate) const LITTLE_BYTES_MAX: usize = 32 << 10;
+/// How often a fetch without records looks whether other requests wait for its memory.
+pub(crate) const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most bytes of records in one response, even if the client asks for more.
 const FETCH_BYTES_MAX: usize = 55 << 20;
 /// Fetches do not shrink below this, unless their pool holds only a few of that size.

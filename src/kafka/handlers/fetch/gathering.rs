@@ -12,7 +12,7 @@ use super::round::{FetchRound, FetchRules};
 use super::session::{DiskReadOutcome, Session};
 use crate::context::RequestContext;
 use crate::disk_reads::NoResult;
-use crate::memory::{TURN, is_short, shortage};
+use crate::memory::{LITTLE_BYTES_MAX, PARKED_CHECK_INTERVAL, TURN, is_short, shortage};
 use highwater_budget::Lease;
 use highwater_platform::clock;
 use highwater_replica::watcher::Watcher;
@@ -20,11 +20,6 @@ use std::future::pending;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-
-/// After a response with at most this many bytes of records, a consumer does not queue behind those that fetch more.
-const LITTLE_BYTES_MAX: usize = 32 << 10;
-/// How often a fetch without records looks whether other requests wait for its memory.
-const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Gathers the records of one fetch. It reads, and waits while there is not enough.
 pub(super) struct Gathering<'a> {

@@ -12,6 +12,7 @@ use crate::reply::HandlerTiming;
 use crate::reply::postponed::{KEPT_BYTES_MAX, RecordSource};
 use crate::throttle::Meter;
 use bytes::Bytes;
+use highwater_budget::Lease;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
@@ -44,8 +45,9 @@ pub(crate) async fn handle(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<ShareFetchRequest>,
     timing: &mut HandlerTiming,
+    held: &mut Lease,
 ) -> ShareFetchResponse {
-    fetch(context, &request, timing).await.unwrap_or_else(|error| {
+    fetch(context, &request, timing, held).await.unwrap_or_else(|error| {
         let (error_code, error_message) = error_fields(Some(&error));
         ShareFetchResponse { error_code, error_message, ..ShareFetchResponse::default() }
     })
@@ -55,6 +57,7 @@ async fn fetch(
     context: &RequestContext,
     request: &ShareFetchRequest,
     timing: &mut HandlerTiming,
+    held: &mut Lease,
 ) -> Result<ShareFetchResponse, ErrorReply> {
     let (services, began) = (&context.services, clock::now());
     let key = session_key(&services.quorum.image(), request.group_id.as_deref(), request.member_id.as_deref())?;
@@ -90,8 +93,8 @@ async fn fetch(
         let takes_turns = has_limit && has_other_leaders(&services.quorum.image(), &key, services.config.node_id);
         let max_wait = if takes_turns { max_wait.min(WAIT_MAX_IN_TURN) } else { max_wait };
         let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
-        let gathering = Gathering { context, key: &key, rules, fetch, min_bytes, max_wait };
-        for (id, gathered) in gathering.run(partitions).await {
+        let gathering = Gathering { context, key: &key, rules, fetch, min_bytes, max_bytes: bytes_max, max_wait };
+        for (id, gathered) in gathering.run(partitions, held).await {
             if let Ok((batches, acquired)) = &gathered {
                 count(context, id, batches, acquired);
                 timing.partition = Some(id);

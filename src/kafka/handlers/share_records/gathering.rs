@@ -4,13 +4,16 @@ use super::checks::check_partition;
 use crate::authorize::fetch::FetchGate;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
+use crate::memory::{self, LITTLE_BYTES_MAX, PARKED_CHECK_INTERVAL, TURN};
 use bytes::Bytes;
+use highwater_budget::Lease;
 use highwater_ids::TopicPartition;
 use highwater_platform::backoff::Backoff;
 use highwater_share::error::ShareError;
 use highwater_share::fetch::{Fetch, PartitionFetch, Progress};
 use highwater_share::sessions::SessionKey;
 use highwater_share::types::{Acquired, Rules};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -34,6 +37,7 @@ pub(crate) struct Gathering<'a> {
     pub rules: Rules,
     pub fetch: Fetch,
     pub min_bytes: usize,
+    pub max_bytes: usize,
     pub max_wait: Duration,
 }
 
@@ -58,17 +62,27 @@ enum Shortage {
 }
 
 impl Gathering<'_> {
-    /// Returns the partitions that have records or an error.
-    pub(crate) async fn run(mut self, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Gathered)> {
+    /// Returns the partitions that have records or an error. `held` then covers the records.
+    pub(crate) async fn run(
+        mut self,
+        partitions: Vec<TopicPartition>,
+        held: &mut Lease,
+    ) -> Vec<(TopicPartition, Gathered)> {
+        let (shares, key) = (&self.context.services.shares, self.key);
+        let opened_by = shares.session_opened_by(key);
+        let (pools, has_fetched_little) = (self.context.pools(), &self.context.throttle.has_fetched_little);
+        // A request that only acknowledges must not wait behind fetches.
+        if !self.fetch.is_full() && !partitions.is_empty() {
+            *held = pools.lease_records(self.max_bytes, has_fetched_little.load(Relaxed)).await;
+        }
         let began = Instant::now();
         let (mut deadline, mut pauses, mut linger_end) = (began + self.max_wait, PAUSES, None);
         let mut entries: Vec<Entry> = partitions.into_iter().map(|id| Entry { id, fetch: None, error: None }).collect();
-        let (shares, key) = (&self.context.services.shares, self.key);
-        let opened_by = shares.session_opened_by(key);
         // Another connection may close or replace the session during a wait. Nobody would work on the records then.
         while opened_by.is_some() && shares.session_opened_by(key) == opened_by {
             let shortage = self.pass(&mut entries);
             let (bytes, now) = (self.fetch.bytes(), Instant::now());
+            held.resize(bytes);
             if bytes > 0 {
                 // The locks run while the fetch waits for `min_bytes`.
                 deadline = deadline.min(now + self.rules.lock_duration / 10);
@@ -91,10 +105,19 @@ impl Gathering<'_> {
             }
             if shortage != Shortage::NoRecords {
                 let _woken_or_not = timeout_at(until.min(now + pauses.next_pause()), self.fetch.woken()).await;
-            } else if timeout_at(until, self.fetch.woken()).await.is_err() {
+            } else if timeout_at(until, self.is_woken()).await != Ok(true) {
                 break;
             }
+            if bytes == 0 {
+                *held = pools.lease_records(self.max_bytes, true).await;
+            } else if memory::is_short(&pools.responses) {
+                break;
+            } else {
+                held.resize(self.max_bytes.max(bytes));
+            }
         }
+        held.resize(self.fetch.bytes());
+        has_fetched_little.store(self.fetch.bytes() <= LITTLE_BYTES_MAX, Relaxed);
         // All partitions leave their queues before the first wait for a write.
         let finish = |Entry { id, fetch, error }| (id, fetch.and_then(PartitionFetch::finish), error);
         let finished: Vec<_> = entries.into_iter().map(finish).collect();
@@ -108,6 +131,18 @@ impl Gathering<'_> {
             gathered.extend(records.map(Ok).or(error.map(Err)).map(|outcome| (id, outcome)));
         }
         gathered
+    }
+
+    /// Waits for records. Returns false if the fetch must end, because others wait for its memory.
+    async fn is_woken(&self) -> bool {
+        let pools = self.context.pools();
+        let (pool, interval) =
+            if self.fetch.bytes() > 0 { (&pools.responses, TURN) } else { (&pools.handlers, PARKED_CHECK_INTERVAL) };
+        tokio::select! {
+            biased;
+            () = self.fetch.woken() => true,
+            () = memory::shortage(pool, interval) => false,
+        }
     }
 
     /// Tries each partition once. ACLs and membership are checked again, because they may change during a wait.
