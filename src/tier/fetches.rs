@@ -7,6 +7,9 @@
 //!
 //! So a fetch parks for the bucket as it parks for new records, and its local partitions are answered meanwhile. The
 //! result is a copy, so a reader makes progress even if the cache evicts its chunk at once.
+//!
+//! In a crowd each reader has one read at a time, so the queue serves the readers in turn, however many partitions they
+//! have. A *reader* is the task that asks, and each connection has one.
 
 use super::error::TierError;
 use super::read::{READ_BYTES_MAX, ReadLimits, RemoteBatches, RemoteLog};
@@ -25,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
+use tokio::task;
 
 /// The most reads that run or wait. A fetch beyond them begins its read when it comes again.
 const READS_MAX: usize = 4_096;
@@ -32,8 +36,12 @@ const READS_MAX: usize = 4_096;
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a result waits for its fetch. Afterwards its chunk may still be in the cache.
 const RESULT_KEPT: Duration = Duration::from_secs(1);
-/// A read leaves the queue if no fetch has asked for it for this long. Its result would only take the room of others.
-const INTEREST_INTERVAL: Duration = Duration::from_secs(2);
+/// So many reads are a crowd, for a cache of whole chunks and for a smaller one.
+const CROWD_READS: usize = 512;
+const SMALL_CROWD_READS: usize = 16;
+/// If no fetch has asked for a queued read for this long, its fetch is woken. If none asks for as long again, the read
+/// leaves the queue, because its result would only take the room of others.
+const INTEREST_INTERVAL: Duration = Duration::from_millis(1_500);
 /// A failure is reported after this pause, because clients fetch again at once.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 /// How long a failure counts as recent.
@@ -45,17 +53,20 @@ type Position = (TopicPartition, Offset);
 
 enum Read {
     Running {
-        is_wanted: bool,
+        asked_at: Instant,
     },
     /// Dropping the sender frees the result's memory.
     Done {
         result: Result<RemoteBatches, TierError>,
+        reader: Option<task::Id>,
         _taken: oneshot::Sender<()>,
     },
 }
 
 pub struct RemoteFetches {
     reads: Mutex<HashMap<Position, Read>>,
+    /// The number of reads that each reader has begun.
+    readers: Mutex<HashMap<Option<task::Id>, usize>>,
     queue: ReadQueue,
     failure_log: LogLimit,
     failed_at: Mutex<Option<Instant>>,
@@ -65,6 +76,7 @@ impl RemoteFetches {
     pub fn new(remote: &Remote) -> Arc<RemoteFetches> {
         Arc::new(RemoteFetches {
             reads: Mutex::default(),
+            readers: Mutex::default(),
             queue: ReadQueue::new(result_bytes(&remote.pool), READ_TIMEOUT),
             failure_log: LogLimit::default(),
             failed_at: Mutex::default(),
@@ -84,10 +96,15 @@ impl RemoteFetches {
             return Ok(Chunk { rest: Remaining::AboveLimit, ..Chunk::default() });
         }
         let position = (log.objects.partition, from);
+        let crowd = if log.objects.remote.has_whole_chunks() { CROWD_READS } else { SMALL_CROWD_READS };
+        let is_crowded = self.reads.lock().len() >= crowd;
         let result = match self.take(position, limits) {
             Some(result) => result,
+            None if is_crowded && self.readers.lock().contains_key(&task::try_id()) => Ok(pending()),
             None => match log.with(Urgency::CachedOnly).read(from, limits.max_bytes).now_or_never() {
                 Some(Ok(batches)) => Ok(batches.fit(limits)),
+                // This fetch has records already, and its client may not come back soon.
+                _ if is_crowded && !limits.at_least_one => Ok(pending()),
                 Some(Err(_)) | None => {
                     self.begin(log.clone(), position, limits.max_bytes, wake);
                     Ok(pending())
@@ -130,17 +147,18 @@ impl RemoteFetches {
         }
     }
 
-    /// Returns the outcome of a read that was begun. Its result stays if the fetch has no room for the first batch.
+    /// Returns the outcome of a read that was begun. The result stays until its own reader has had room for a batch.
     fn take(&self, position: Position, limits: ReadLimits) -> Option<Result<Chunk, TierError>> {
-        let result = match self.reads.lock().get_mut(&position)? {
-            Read::Running { is_wanted } => {
-                *is_wanted = true;
+        let (result, reader) = match self.reads.lock().get_mut(&position)? {
+            Read::Running { asked_at } => {
+                *asked_at = clock::now();
                 return Some(Ok(pending()));
             }
-            Read::Done { result, .. } => result.clone(),
+            Read::Done { result, reader, .. } => (result.clone(), *reader),
         };
         let chunk = result.map(|batches| batches.fit(limits));
-        if limits.at_least_one || !chunk.as_ref().is_ok_and(|chunk| chunk.bytes.is_empty()) {
+        let is_used = |chunk: &Chunk| reader == task::try_id() && (limits.at_least_one || !chunk.bytes.is_empty());
+        if chunk.as_ref().ok().is_none_or(is_used) {
             self.drop_result(position);
         }
         Some(chunk)
@@ -148,8 +166,16 @@ impl RemoteFetches {
 
     fn drop_result(&self, position: Position) {
         let mut reads = self.reads.lock();
-        if matches!(reads.get(&position), Some(Read::Done { .. })) {
+        if let Some(&Read::Done { reader, .. }) = reads.get(&position) {
             reads.remove(&position);
+            self.note_end(reader);
+        }
+    }
+
+    fn note_end(&self, reader: Option<task::Id>) {
+        let mut readers = self.readers.lock();
+        if let Some(count @ 2..) = readers.remove(&reader) {
+            readers.insert(reader, count - 1);
         }
     }
 
@@ -165,15 +191,21 @@ impl RemoteFetches {
             if reads.len() >= READS_MAX || reads.contains_key(&position) {
                 return;
             }
-            reads.insert(position, Read::Running { is_wanted: true });
+            reads.insert(position, Read::Running { asked_at: clock::now() });
         }
+        let reader = task::try_id();
+        *self.readers.lock().entry(reader).or_default() += 1;
         let (fetches, store) = (self.clone(), log.objects.remote.bucket.store().clone());
         store.spawn(async move {
             let has_begun = AtomicBool::new(false);
             let outcome = tokio::select! {
                 biased;
                 outcome = fetches.download(&log, position.1, bytes, &has_begun) => outcome,
-                () = fetches.until_unwanted(position, &has_begun, &wake) => return wake(),
+                () = fetches.until_unwanted(position, &has_begun, &wake) => {
+                    fetches.reads.lock().remove(&position);
+                    fetches.note_end(reader);
+                    return wake();
+                }
             };
             let (result, memory) = match outcome {
                 Ok((batches, memory)) => (Ok(batches), Some(memory)),
@@ -184,7 +216,7 @@ impl RemoteFetches {
                 }
             };
             let (sender, taken) = oneshot::channel();
-            fetches.reads.lock().insert(position, Read::Done { result, _taken: sender });
+            fetches.reads.lock().insert(position, Read::Done { result, reader, _taken: sender });
             wake();
             if tokio::time::timeout(RESULT_KEPT, taken).await.is_err() {
                 fetches.drop_result(position);
@@ -224,22 +256,19 @@ impl RemoteFetches {
         }
     }
 
-    /// Removes a queued read once its fetch is gone. A parked fetch is woken, so that it asks again.
+    /// Resolves once the fetch of a queued read is gone. A parked fetch is woken, so that it asks again.
     async fn until_unwanted(&self, position: Position, has_begun: &AtomicBool, wake: &(impl Fn() + Sync)) {
+        let (mut was_unwanted, mut since) = (false, clock::now());
         loop {
             tokio::time::sleep(INTEREST_INTERVAL).await;
-            if has_begun.load(Ordering::Relaxed) {
-                continue;
+            let is_unwanted = !has_begun.load(Ordering::Relaxed)
+                && matches!(self.reads.lock().get(&position), Some(Read::Running { asked_at }) if *asked_at < since);
+            since = clock::now();
+            match (std::mem::replace(&mut was_unwanted, is_unwanted), is_unwanted) {
+                (true, true) => return,
+                (false, true) => wake(),
+                (_, false) => {}
             }
-            {
-                let mut reads = self.reads.lock();
-                let before = reads.insert(position, Read::Running { is_wanted: false });
-                if !matches!(before, Some(Read::Running { is_wanted: true })) {
-                    reads.remove(&position);
-                    return;
-                }
-            }
-            wake();
         }
     }
 }

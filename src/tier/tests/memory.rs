@@ -169,3 +169,19 @@ async fn a_scan_in_chunks_yields_every_batch_whole() {
     }
     assert_eq!((next, count), (Offset(30), 30));
 }
+
+#[tokio::test]
+async fn a_greedy_reader_cannot_fill_the_queue() {
+    let store = Store::in_memory();
+    let stored = upload(&store).await;
+    let log = RemoteLog { objects: objects(&store, 0), stored, offsets: Offset(0)..stored.end };
+    // Each read that has begun keeps a clone.
+    let (fetches, begun) = (RemoteFetches::new(&log.objects.remote), Arc::new(Notify::new()));
+    let ask = move |offset| {
+        let waker = begun.clone();
+        fetches.read(&log, Offset(offset), ONE_BATCH, move || waker.notify_one()).unwrap();
+        Arc::strong_count(&begun) - 1
+    };
+    assert_eq!((0..59).map(&ask).max(), Some(16));
+    assert_eq!(tokio::spawn(async move { ask(59) }).await.unwrap(), 17, "another reader gets its place");
+}
