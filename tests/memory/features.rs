@@ -151,7 +151,7 @@ fn a_batch_is_checked_whole_although_its_schemas_do_not_fit_into_the_cache() {
     let shell = Shell::new(&cluster, None);
     for id in 1..=3 {
         shell.write("large.json", json!({ "description": "x".repeat(60_000), "maximum": id }).to_string());
-        shell.play(&[("highwater schema register checked-value large.json", &format!("id {id}"))]);
+        shell.play(&[("highwater schema register checked-value large.json --format json", &format!("id {id}"))]);
     }
     let value = |id: u8, json: &str| [&[0, 0, 0, 0, id], json.as_bytes()].concat();
     let mut connection = Connection::open(&cluster.bootstrap());
