@@ -2,8 +2,8 @@
 //!
 //! | used part of the pool | effect |
 //! |---|---|
-//! | half | schedules move their indexes to the log early |
-//! | three quarters | idle share partitions are unloaded; those with many waiting records take no new ones |
+//! | a quarter | schedules move their indexes to the log early |
+//! | half | idle share partitions are unloaded; those with many waiting records take no new ones |
 //! | seven eighths | further share partitions are refused; the members of the others can still open sessions |
 //! | all | new sessions are refused |
 
@@ -22,15 +22,15 @@ const RECORDS_GRANTED: i64 = 100;
 
 /// Returns the bytes that further unfinished records may take.
 pub(crate) fn spare_bytes(pool: &Pool) -> usize {
-    (pool.limit() / 4 * 3).saturating_sub(pool.used())
+    (pool.limit() / 2).saturating_sub(pool.used())
 }
 
 pub(crate) fn admit_partition(pool: &Arc<Pool>) -> Result<Lease, Shortage> {
     if pool.available() < pool.limit() / 8 { Err(pool.refuse()) } else { pool.admit(PARTITION_BYTES) }
 }
 
-pub(crate) fn is_half_used(pool: &Pool) -> bool {
-    pool.used() > pool.limit() / 2
+pub(crate) fn must_schedules_yield(pool: &Pool) -> bool {
+    pool.used() > pool.limit() / 4
 }
 
 /// Lowers a group's limits to those that the pool affords for a partition with `waiting` records.

@@ -73,7 +73,7 @@ fn a_small_node_serves_a_crowd_from_the_objects_of_a_large_one_and_compacts_them
     for offset in 0..1_100 {
         assert!(produce(&mut connection, "old", offset - i64::from(offset % 10 == 1), &[vec![7; 100_000]]).is_empty());
     }
-    cli(&nodes, "topic config set old remote.storage.enable=true local.retention.bytes=1 --yes");
+    cli(&nodes, "topic config set old remote.storage.enable=true local.retention.bytes=1");
     wait_for("only the bucket has the old records", DEADLINE, || {
         let status: Value = serde_json::from_str(&cli(&nodes, "tier status old -o json")).ok()?;
         (status["topics"][0]["partitions"][0]["local_start"].as_i64()? >= 1_000).then_some(())
@@ -93,7 +93,7 @@ fn a_small_node_serves_a_crowd_from_the_objects_of_a_large_one_and_compacts_them
     });
     println!("{} MiB after the crowd", heap_mib(pid));
 
-    cli(&nodes, "topic config set old cleanup.policy=compact --yes");
+    cli(&nodes, "topic config set old cleanup.policy=compact");
     let mut connection = Connection::open(address);
     wait_for("the bucket is compacted", DEADLINE, || (read(&mut connection, "old", 0, 1)[0] == 1).then_some(()));
     assert_eq!(read(&mut connection, "old", 0, 360)[..360], Vec::from_iter((0..400).filter(|offset| offset % 10 != 0)));

@@ -2,6 +2,6 @@
 
 mod crowds;
 mod features;
-mod logs;
 mod groups;
+mod logs;
 mod metadata;

@@ -177,7 +177,7 @@ impl Scheduler {
 
     /// Brings the lease up to date, and frees blocks if memory is short.
     pub(super) fn count_memory(&mut self) {
-        if memory::is_half_used(self.memory.pool()) {
+        if memory::must_schedules_yield(self.memory.pool()) {
             self.index.unload_blocks();
         }
         let delivered_bytes = 2 * self.delivered.len() * size_of::<Offset>();
@@ -186,7 +186,7 @@ impl Scheduler {
 
     /// Returns the number of fresh records at which a checkpoint moves them to the log.
     fn fresh_max(&self) -> usize {
-        if memory::is_half_used(self.memory.pool()) { block_records() } else { chunk_records() }
+        if memory::must_schedules_yield(self.memory.pool()) { block_records() } else { chunk_records() }
     }
 
     pub(super) fn needs_checkpoint(&self) -> bool {
