@@ -5,10 +5,10 @@
 pub(crate) fn return_free_pages() {
     use tikv_jemalloc_ctl::{Access, AsName, arenas};
     for arena in 0..arenas::narenas::read().unwrap_or(0) {
-        // Setting the decay time purges the arena. Both calls fail for an arena that no thread has used.
+        // A decay time of zero purges the arena at once. The calls fail for an arena that no thread has used.
         let name = format!("arena.{arena}.dirty_decay_ms\0");
         let decay_ms: Result<isize, _> = name.name().read();
-        let _ = decay_ms.and_then(|decay_ms| name.name().write(decay_ms));
+        let _ = decay_ms.and_then(|decay_ms| name.name().write(0isize).and_then(|()| name.name().write(decay_ms)));
     }
 }
 

@@ -9,7 +9,7 @@
 //! | kind of share | when its pool is used up | call |
 //! |---|---|---|
 //! | cache | drops old entries | [`Pool::try_lease`], [`Pool::trim_with`] |
-//! | buffer | waits in turn, and works in smaller pieces | [`Pool::lease`], [`Pool::lease_between`] |
+//! | buffer | waits in turn, and works in smaller pieces | [`Pool::lease`], [`Portion`] |
 //! | table | refuses new state with a retriable error | [`Pool::admit`]; [`Pool::charge`] for committed state |
 //! | reserve | as a buffer, but clients cannot use it | |
 

@@ -25,7 +25,7 @@ pub struct Pool {
     limit: AtomicUsize,
     capacity: AtomicUsize,
     is_fixed: AtomicBool,
-    /// Callers of `lease_between` stand in this queue. The first one waits for `freed`.
+    /// Callers of `lease` stand in this queue. The first one waits for `freed`.
     queue: tokio::sync::Mutex<()>,
     waiting: AtomicUsize,
     freed: Notify,
@@ -74,7 +74,7 @@ impl Pool {
 
     /// Takes `bytes` if they are free and nobody waits for them.
     pub fn try_lease(self: &Arc<Self>, bytes: usize) -> Option<Lease> {
-        self.take_unless_awaited(bytes).then(|| Lease { pool: self.clone(), bytes })
+        (bytes == 0 || self.waiting() == 0 && self.take(bytes, false)).then(|| Lease { pool: self.clone(), bytes })
     }
 
     /// Takes `bytes` for new state, or counts and logs a refusal.
@@ -89,15 +89,10 @@ impl Pool {
         lease
     }
 
-    /// Waits in turn for `bytes`, like [`Pool::lease_between`].
+    /// Waits in turn until `bytes` are free. A pool that is three quarters free grants any size, so that one large piece
+    /// of work can run at a time. The caller must hold no other lease of the pool.
     pub async fn lease(self: &Arc<Self>, bytes: usize) -> Lease {
-        self.lease_between(bytes, bytes).await
-    }
-
-    /// Waits in turn until `least` bytes are free, and takes up to `most`. A pool that is three quarters free grants
-    /// any `least`, so that one large piece of work can run at a time. The caller must hold no other lease of the pool.
-    pub async fn lease_between(self: &Arc<Self>, least: usize, most: usize) -> Lease {
-        let take = || self.take(least, most, true).map(|bytes| Lease { pool: self.clone(), bytes });
+        let take = || self.take(bytes, true).then(|| Lease { pool: self.clone(), bytes });
         if self.waiting() == 0
             && let Some(lease) = take()
         {
@@ -197,18 +192,10 @@ impl Pool {
         }
     }
 
-    fn take_unless_awaited(&self, bytes: usize) -> bool {
-        bytes == 0 || self.waiting() == 0 && self.take(bytes, bytes, false).is_some()
-    }
-
-    fn take(&self, least: usize, most: usize, may_exceed_alone: bool) -> Option<usize> {
-        let (limit, mut taken) = (self.limit(), 0);
-        let grown = |used: usize| {
-            let free = limit.saturating_sub(used);
-            taken = most.min(free).max(least);
-            (least <= free || may_exceed_alone && used <= limit / 4).then(|| used + taken)
-        };
-        self.used.fetch_update(SeqCst, SeqCst, grown).ok().map(|_| taken)
+    fn take(&self, bytes: usize, may_exceed: bool) -> bool {
+        let limit = self.limit();
+        let fits = |used: usize| bytes <= limit.saturating_sub(used) || may_exceed && used <= limit / 4;
+        self.used.fetch_update(SeqCst, SeqCst, |used| fits(used).then(|| used + bytes)).is_ok()
     }
 
     fn wake(&self) {
@@ -248,16 +235,6 @@ impl Lease {
 
     pub fn pool(&self) -> &Arc<Pool> {
         &self.pool
-    }
-
-    /// Takes `bytes` more if they are free and nobody waits for them.
-    #[must_use]
-    pub fn try_grow(&mut self, bytes: usize) -> bool {
-        let is_taken = self.pool.take_unless_awaited(bytes);
-        if is_taken {
-            self.bytes += bytes;
-        }
-        is_taken
     }
 
     /// Changes the bytes held to `bytes`, even beyond the pool's limit.
