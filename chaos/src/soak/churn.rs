@@ -6,6 +6,7 @@ mod operators;
 mod producers;
 mod visitor;
 
+pub use groups::keep_offsets;
 pub use visitor::TOPIC;
 
 use crate::cluster::layout::Layout;

@@ -15,7 +15,8 @@ use crate::mode::Mode;
 use crate::verify::{self, Ends};
 use crate::workload::load::{self, Load};
 use crate::workload::setup::Setup;
-use crate::workload::topics::Workload;
+use crate::workload::topics::{TXN, Workload};
+use crate::workload::transactions;
 use crate::{form, summary};
 use anyhow::ensure;
 use std::sync::Arc;
@@ -48,8 +49,13 @@ pub fn run(
     chance: Random,
 ) -> anyhow::Result<Verdict> {
     form::create_topic(&mut driver.cluster, &churn::TOPIC)?;
+    // Faults can keep a transactional worker from committing for longer than offsets last in a group without members.
+    let layout = driver.cluster.nodes.layout.clone();
+    driver.retry(PROGRESS_WITHIN, || {
+        churn::keep_offsets(&layout, transactions::GROUP, TXN.name).map(|()| String::new())
+    })?;
     let (measures, status) = (&Measures::new(&driver)?, &*driver.status.clone());
-    let churn = Churn::start(&driver.cluster.nodes.layout, setup.slowdown)?;
+    let churn = Churn::start(&layout, setup.slowdown)?;
     let mut soak = Soak { driver, args, setup, workloads, options, chance, history: History::default() };
     let ends = std::thread::scope(|scope| {
         let (_sampling, ended) = mpsc::channel::<()>();
@@ -79,7 +85,7 @@ pub fn run(
     }
     status.print("the records of the last cycle, and the faults of all cycles:");
     summary::print(&driver, &verdict);
-    summary::write_files(&driver.cluster.nodes.layout.keep, &history, &verdict)?;
+    summary::write_files(&layout.keep, &history, &verdict)?;
     Ok(verdict)
 }
 

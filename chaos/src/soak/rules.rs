@@ -13,7 +13,7 @@ pub const TIMED_NODE: NodeId = 2;
 pub const WARM_UP_MIN: Duration = Duration::from_secs(120);
 
 /// State lasts for a minute. That is longer than any fault, so the checked workloads keep their promises.
-pub const SHORT_LIVES: [(&str, &str); 17] = [
+pub const SHORT_LIVES: [(&str, &str); 18] = [
     ("producer.id.expiration.ms", "60000"),
     ("transactional.id.expiration.ms", "60000"),
     ("transaction.remove.expired.transaction.cleanup.interval.ms", "2000"),
@@ -22,6 +22,7 @@ pub const SHORT_LIVES: [(&str, &str); 17] = [
     ("offsets.retention.minutes", "1"),
     ("offsets.retention.check.interval.ms", "2000"),
     ("offsets.topic.segment.bytes", "65536"),
+    ("group.max.session.timeout.ms", "2147483647"),
     ("group.consumer.session.timeout.ms", "10000"),
     ("group.streams.min.session.timeout.ms", "10000"),
     ("group.streams.session.timeout.ms", "10000"),

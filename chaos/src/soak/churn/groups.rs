@@ -2,6 +2,7 @@
 
 use super::producers;
 use super::visitor::{Connection, KeyType, TOPIC, TOPIC_NAME, Visitor, check, unless};
+use crate::cluster::layout::Layout;
 use crate::workload::wire;
 use anyhow::bail;
 use bytes::{Buf, BufMut, Bytes};
@@ -13,8 +14,11 @@ use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use std::io::Write;
+use std::time::Duration;
 
 const TIMEOUT_MS: i32 = 6_000;
+/// A join may have to wait until the member of a failed attempt is expelled.
+const REJOIN_WAIT: Duration = Duration::from_secs(20);
 const LEAVING_EPOCH: i32 = -1;
 const USER_DATA_BYTES: usize = 1 << 10;
 const SHARE_FETCHES_MAX: i32 = 5;
@@ -22,14 +26,38 @@ const STREAMS_HEARTBEAT: i16 = 88;
 
 pub fn classic(visitor: &mut Visitor) -> anyhow::Result<()> {
     let (group, mut coordinator) = (GroupId(visitor.name.clone()), visitor.coordinator(KeyType::Group)?);
-    let user_data = visitor.name.bytes().cycle().take(USER_DATA_BYTES).collect();
+    let (member, generation) = join_classic(&mut coordinator, &group, TOPIC.name, TIMEOUT_MS)?;
+    commit(&mut coordinator, visitor, &member, generation)?;
+    if visitor.chance.one_in(2) {
+        let leave = LeaveGroupRequest::default().with_group_id(group).with_member_id(member);
+        coordinator.call(2, &leave, |left| Some(left.error_code))?;
+    }
+    Ok(())
+}
+
+/// Gives a group a member that never expires. The group then keeps its offsets of this topic, however old they are.
+pub fn keep_offsets(layout: &Layout, group: &'static str, topic: &'static str) -> anyhow::Result<()> {
+    let mut visitor = Visitor { name: group.into(), ..Visitor::new(layout, group, 0) };
+    let mut coordinator = visitor.coordinator(KeyType::Group)?;
+    coordinator.stream.set_read_timeout(Some(REJOIN_WAIT))?;
+    join_classic(&mut coordinator, &GroupId(group.into()), topic, i32::MAX).map(drop)
+}
+
+/// Returns the member's id and its generation.
+fn join_classic(
+    coordinator: &mut Connection,
+    group: &GroupId,
+    topic: &'static str,
+    session_ms: i32,
+) -> anyhow::Result<(StrBytes, i32)> {
+    let user_data = group.as_str().bytes().cycle().take(USER_DATA_BYTES).collect();
     let subscription =
-        ConsumerProtocolSubscription::default().with_topics(vec![TOPIC.name.into()]).with_user_data(Some(user_data));
+        ConsumerProtocolSubscription::default().with_topics(vec![topic.into()]).with_user_data(Some(user_data));
     let protocol =
         JoinGroupRequestProtocol::default().with_name("range".into()).with_metadata(embedded(&subscription)?);
     let join = JoinGroupRequest::default()
         .with_group_id(group.clone())
-        .with_session_timeout_ms(TIMEOUT_MS)
+        .with_session_timeout_ms(session_ms)
         .with_rebalance_timeout_ms(TIMEOUT_MS)
         .with_protocol_type("consumer".into())
         .with_protocols(vec![protocol]);
@@ -45,12 +73,7 @@ pub fn classic(visitor: &mut Visitor) -> anyhow::Result<()> {
         .with_member_id(member.clone())
         .with_assignments(vec![assignment]);
     coordinator.call(3, &sync, |synced| Some(synced.error_code))?;
-    commit(&mut coordinator, visitor, &member, joined.generation_id)?;
-    if visitor.chance.one_in(2) {
-        let leave = LeaveGroupRequest::default().with_group_id(group).with_member_id(member);
-        coordinator.call(2, &leave, |left| Some(left.error_code))?;
-    }
-    Ok(())
+    Ok((member, joined.generation_id))
 }
 
 pub fn consumer(visitor: &mut Visitor) -> anyhow::Result<()> {
