@@ -12,7 +12,7 @@ use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
 use crate::offsets::caps::PositionCaps;
 use highwater_ids::{LeaderEpoch, TopicPartition};
-use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_replica::partition::Partition;
 use highwater_replica::registry::LeadershipListener;
@@ -51,7 +51,7 @@ impl GroupRuntime {
         let started = self.timers.now();
         let LoadedOffsets { groups: mut offsets, transactions, published, end, .. } = loop {
             if partition.is_gone() {
-                return;
+                return self.stored_names.forget(partition.id.partition);
             }
             let caps = PositionCaps::new(&begun, partition.id);
             match partition.log.clone().load(partition.epoch, self.names.clone(), caps).await {
@@ -73,8 +73,10 @@ impl GroupRuntime {
         let image = self.image();
         let Some(topic) = image.topic(partition.id.topic) else { return };
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        let groups = &image.groups.groups;
-        let led_groups = groups.iter().filter(|(name, _)| partition_for(name, count) == partition.id.partition);
+        let loading = self.partitions().into_iter().filter(|other| other.group("").is_err());
+        let loading: Vec<i32> = loading.map(|other| other.id.partition).collect();
+        let names = self.stored_names.take(partition.id.partition, begun.index, &loading, count, &image);
+        let led_groups = names.iter().filter_map(|name| Some((name, image.groups.groups.get(name)?)));
         *partition.published.lock() = published;
         let awaits_markers = partition.restore_transactions(transactions, end);
         let handles = partition.restore_groups(self.settings.rules, offsets, led_groups, &image, self.timers.now());

@@ -78,6 +78,7 @@ mod settings;
 pub mod share;
 mod small_map;
 mod split;
+mod stored_names;
 pub mod streams;
 mod streams_members;
 mod supporters;

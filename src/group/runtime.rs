@@ -13,6 +13,7 @@ use super::memory::GroupMemory;
 use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
+use super::stored_names::StoredNames;
 use super::timers::{DueGroup, Millis, Timers};
 use super::unheard_statics::UnheardStatics;
 use futures::future::BoxFuture;
@@ -50,6 +51,7 @@ pub(crate) struct GroupRuntime {
     /// Shared names of the topics that have offsets.
     pub names: Arc<Names>,
     pub memory: Arc<GroupMemory>,
+    pub(super) stored_names: StoredNames,
     pub counts: GroupCounters,
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
@@ -81,6 +83,7 @@ impl GroupRuntime {
             timers: Timers::new(),
             names: Arc::default(),
             wake_sweeper: Arc::default(),
+            stored_names: StoredNames::default(),
             counts: GroupCounters::default(),
             commits,
             wake_publisher: Arc::default(),

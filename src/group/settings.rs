@@ -53,7 +53,7 @@ pub(crate) const EXPIRED_OFFSETS_PER_STEP_MAX: usize = 5_000;
 pub(crate) const EXPIRED_GROUPS_PER_STEP_MAX: usize = 500;
 
 /// The heap of a state machine with its timer and the first nodes of its maps.
-pub(crate) const AWAKE_GROUP_BYTES: usize = 3_840;
+pub(crate) const AWAKE_GROUP_BYTES: usize = 4_096;
 /// The heap of a member without its subscription and assignment.
 pub(crate) const MEMBER_BYTES: usize = 640;
 

@@ -195,14 +195,15 @@ pub(crate) fn visit_chunk(
         }
         let producer = header.is_transactional().then_some(header.producer_id);
         // Do not fail here: the same error would end every attempt to load the partition, on every node.
-        let records = match open_whole(&chunk[position..position + size]) {
+        let opened = Records::open(&chunk[position..position + size], DECOMPRESSED_BYTES_MAX);
+        let records: Vec<_> = match opened.as_ref().map_err(RecordError::clone).and_then(|all| all.iter().collect()) {
             Ok(records) => records,
             Err(error) => {
                 skipped(header.base_offset, error.into());
                 continue;
             }
         };
-        for record in records.iter().flatten() {
+        for record in records {
             match decode_pair(record.key, record.value) {
                 Ok(Some((key, value))) => visit(Entry::Offset { at: record.offset, key, value, producer }),
                 Ok(None) => {
@@ -245,15 +246,6 @@ fn decode_pair<'a>(key: Option<&'a [u8]>, value: Option<&[u8]>) -> Result<Option
     let Some(key) = key else { return Ok(None) };
     let Some(key) = decode_key(key)? else { return Ok(None) };
     Ok(Some((key, value.map(decode_value).transpose()?)))
-}
-
-/// Opens a batch if all of its records can be read.
-fn open_whole(batch: &[u8]) -> Result<Records<'_>, RecordError> {
-    let records = Records::open(batch, DECOMPRESSED_BYTES_MAX)?;
-    match records.iter().find_map(Result::err) {
-        None => Ok(records),
-        Some(error) => Err(error),
-    }
 }
 
 /// An encoded key and value.
