@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A rebuild holds appends up for several flushes. On a slower disk that could cost the leader its term.
+/// A rebuild holds appends up for several flushes. On a slower disk it waits until no entries come.
 const REBUILD_FLUSH_MAX: Duration = Duration::from_millis(30);
 
 /// Runs until the Raft core has ended.
@@ -39,7 +39,7 @@ pub(super) async fn run(core: Weak<Core>, trimming: Arc<Mutex<Trimming>>) {
         core.proposals.hold_clients(plan.is_overdue);
         let may_rebuild = plan.may_rebuild
             && purged >= plan.purge_to
-            && core.reader.flush_time(now) <= REBUILD_FLUSH_MAX
+            && core.reader.flush_delay(now) <= REBUILD_FLUSH_MAX
             && core.publisher.image().allows(Feature::StoreRebuild);
         core.may_rebuild.store(may_rebuild, Ordering::Relaxed);
         // These calls fail only if the Raft core has ended, and `Quorum::fatal` tells why.
