@@ -13,6 +13,8 @@
 //! | table | refuses new state with a retriable error | [`Pool::admit`]; [`Pool::charge`] for committed state |
 //! | reserve | as a buffer, but clients cannot use it | |
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
 pub mod descriptors;
 pub mod node;
 mod plan;

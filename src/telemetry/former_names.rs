@@ -61,6 +61,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("replica::role", "replica::partition::flush"),
     ("replica::role", "replica::partition::roles"),
     ("transaction::batcher", "client::batcher"),
+    ("transaction::table", "transaction::loading"),
 ];
 
 /// Modules that have left a module which still exists. A directive for the whole of that module still covers them.
