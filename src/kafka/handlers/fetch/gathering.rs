@@ -85,7 +85,9 @@ impl Gathering<'_> {
                 (Wakeup::Loaded(loaded), _) => reading.take_loaded(&mut round, session, loaded),
                 (Wakeup::Marked, _) | (Wakeup::TimeUp, Wait::Linger { .. }) => {
                     if round.bytes() == 0 {
-                        held = pools.lease_records(rules.max_bytes, true).await;
+                        // A download waits only briefly for its fetch.
+                        let has_priority = has_fetched_little.load(Relaxed) || round.waits_for_bucket();
+                        held = pools.lease_records(rules.max_bytes, has_priority).await;
                     } else if pools.is_of_brokers || !is_short(&pools.responses) {
                         held.resize(rules.max_bytes.max(round.bytes()));
                     } else {
