@@ -10,7 +10,7 @@ use highwater_ids::*;
 use highwater_metadata::raft::types::{decode_message, encode_message};
 use highwater_platform::threads;
 use highwater_proto::cluster as proto;
-use highwater_tier::checkpoint::contents::TopicOffsets;
+use highwater_tier::checkpoint::offsets::TopicOffsets;
 use highwater_tier::checkpoint::supplement::SavedConfigs;
 use highwater_tier::probe;
 use highwater_wire::grpc_error;
@@ -92,7 +92,7 @@ impl BucketPeers for ReplicaClient {
                 let after = all.last().map(|last| proto::OffsetKey {
                     group: last.group.clone(),
                     topic: last.topic.clone(),
-                    partition: last.partitions.last().map_or(0, |offset| offset.partition),
+                    partition: last.partitions.iter().last().map_or(0, |offset| offset.partition),
                 });
                 let request = proto::GroupOffsetsRequest {
                     cluster_id: client.cluster_id(),

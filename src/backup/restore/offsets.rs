@@ -10,7 +10,7 @@ use highwater_ids::BrokerId;
 use highwater_platform::clock;
 use highwater_proto::admin::*;
 use highwater_proto::rpc;
-use highwater_tier::checkpoint::contents::{PartitionOffset, TopicOffsets};
+use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
 use prost::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -113,16 +113,18 @@ async fn commit(
     let (error, is_retriable) = match committed {
         Ok(()) => (String::new(), false),
         Err(UnknownMember | RebalanceInProgress) => ("the group has members already".to_string(), false),
-        Err(error) => {
-            (error.to_string(), matches!(error, NotCoordinator | Loading | NotAvailable | UnknownTopicOrPartition))
-        }
+        Err(error) => (
+            error.to_string(),
+            matches!(error, NotCoordinator | Loading | NotAvailable | Shortage(_) | UnknownTopicOrPartition),
+        ),
     };
     RestoredOffsetsResult { error, is_retriable }
 }
 
 fn encode(offsets: &TopicOffsets) -> Vec<RestoredOffsets> {
     let one = |PartitionOffset { partition, offset, metadata }| RestoredOffset { partition, offset, metadata };
-    let commits = offsets.partitions.chunks(OFFSETS_PER_COMMIT).map(|chunk| RestoredOffsets {
+    let partitions = Vec::from_iter(offsets.partitions.iter());
+    let commits = partitions.chunks(OFFSETS_PER_COMMIT).map(|chunk| RestoredOffsets {
         group: offsets.group.clone(),
         topic: offsets.topic.clone(),
         partitions: chunk.iter().cloned().map(one).collect(),

@@ -3,16 +3,12 @@
 //! This compares the offsets and not their times. Those come from the clocks of several controllers, which may differ
 //! or jump.
 
-use highwater_tier::checkpoint::contents::TopicOffsets;
 use highwater_tier::checkpoint::format::Checkpoint;
-use std::collections::BTreeMap;
-
-/// Offsets by group, topic and partition.
-type Offsets = BTreeMap<(String, String, i32), i64>;
+use highwater_tier::checkpoint::offsets::{OffsetsIndex, PartitionOffset, TopicOffsets};
 
 /// The offsets that no checkpoint has saved yet. `None` before the first checkpoint that all coordinators responded to.
 #[derive(Default)]
-pub(super) struct WantedOffsets(Option<Offsets>);
+pub(super) struct WantedOffsets(Option<Vec<TopicOffsets>>);
 
 impl WantedOffsets {
     /// Takes the next checkpoint that was written since the sync began. Returns whether a restore gets all offsets.
@@ -22,37 +18,35 @@ impl WantedOffsets {
         if supplement.lacks_offsets {
             return false;
         }
-        let (saved, ahead) =
-            (flatten(checkpoint.contents.offsets.values().flatten()), flatten(&supplement.newest_offsets));
-        let wanted = self.0.get_or_insert_with(|| ahead.clone());
+        let saved = OffsetsIndex::of(checkpoint.contents.offsets.values().flatten());
+        let ahead = OffsetsIndex::of(&supplement.newest_offsets);
+        let wanted = self.0.get_or_insert_with(|| supplement.newest_offsets.clone());
         // An offset that is no longer ahead is saved or deleted. One that was reset meanwhile is wanted at its new place.
-        wanted.retain(|key, offset| {
-            ahead.get(key).is_some_and(|present| {
-                *offset = (*offset).min(*present);
-                saved.get(key).is_none_or(|saved| *saved < *offset)
-            })
+        wanted.retain_mut(|topic| {
+            let (saved, ahead) = (saved.matching(topic), ahead.matching(topic));
+            let unsaved = topic.partitions.iter().filter_map(|one| {
+                let offset = one.offset.min(ahead.get(&one.partition)?.offset);
+                let is_saved = saved.get(&one.partition).is_some_and(|saved| saved.offset >= offset);
+                (!is_saved).then_some(PartitionOffset { offset, ..one })
+            });
+            topic.partitions = unsaved.collect();
+            !topic.partitions.is_empty()
         });
         wanted.is_empty()
     }
 }
 
-fn flatten<'a>(all: impl IntoIterator<Item = &'a TopicOffsets>) -> Offsets {
-    let rows = all.into_iter().flat_map(|TopicOffsets { group, topic, partitions }| {
-        partitions.iter().map(move |one| ((group.clone(), topic.clone(), one.partition), one.offset))
-    });
-    rows.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use highwater_tier::checkpoint::contents::{Contents, PartitionOffset};
+    use highwater_tier::checkpoint::contents::Contents;
+
     use highwater_tier::checkpoint::supplement::Supplement;
 
     /// Returns a checkpoint whose offsets carry a time from a clock that was far ahead.
     fn checkpoint(saved: i64, present: i64) -> Checkpoint {
         let offsets = |offset| {
-            let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }];
+            let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }].into();
             vec![TopicOffsets { group: "job".into(), topic: "in".into(), partitions }]
         };
         let newest_offsets = if saved == present { Vec::new() } else { offsets(present) };

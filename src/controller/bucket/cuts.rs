@@ -4,15 +4,19 @@
 //! log ends of all tiered partitions just after that. Once the uploads have reached those ends, the bucket has every
 //! result of the cut's offsets. A checkpoint gets the newest such cut.
 
+use highwater_budget::{Share, pool};
 use highwater_config::topic_tiering::COPY_DISABLE;
 use highwater_ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_tier::checkpoint::contents::{GroupOffsets, PartitionOffset, SHARE_START, TopicOffsets};
 use highwater_tier::checkpoint::format::Checkpoint;
+use highwater_tier::checkpoint::offsets::{
+    GroupOffsets, OffsetsIndex, PackedOffsets, PartitionOffset, SHARE_START, TopicOffsets,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Cuts that wait for uploads. Each holds all offsets.
+/// Cuts that wait for uploads. Each holds all offsets, so a node with little memory keeps fewer.
 const PENDING_MAX: usize = 6;
+const PENDING_MIN: usize = 2;
 /// The end of a log whose leader did not respond. A later cut lowers it.
 pub(super) const UNKNOWN_END: Offset = Offset(i64::MAX);
 
@@ -94,16 +98,18 @@ impl Cuts {
             (newest.time_ms, newest.is_requested) = (Some(time_ms), newest.is_requested || is_requested);
             return;
         }
-        let names = offsets.values().flatten().map(|one| &one.topic);
+        let names = BTreeSet::from_iter(offsets.values().flatten().map(|one| &one.topic)).into_iter();
         let topics = names.filter_map(|name| Some((name.clone(), *image.topic_ids.get(name)?))).collect();
+        let bytes: usize = offsets.values().flatten().map(TopicOffsets::memory_bytes).sum();
+        let pending_max = (pool(Share::Offsets).capacity() / 2 / bytes.max(1)).clamp(PENDING_MIN, PENDING_MAX);
         self.pending.push(Cut { time_ms: Some(time_ms), offsets, topics, ends, is_requested });
-        if self.pending.len() > PENDING_MAX {
+        while self.pending.len() > pending_max {
             // The oldest cut is uploaded first, so it stays. The others spread over the time since then.
             let cost = |at: &usize| {
                 let [before, after] = [at - 1, at + 1].map(|at| self.pending[at].time_ms.unwrap_or(0));
                 (self.pending[*at].is_requested, after.saturating_sub(before))
             };
-            let dropped = (1..PENDING_MAX).min_by_key(cost).unwrap_or(1);
+            let dropped = (1..self.pending.len() - 1).min_by_key(cost).unwrap_or(1);
             self.pending.remove(dropped);
         }
     }
@@ -116,26 +122,24 @@ impl Cuts {
         let Some(newest) = self.pending.last() else {
             return ChosenOffsets { offsets: uploaded.offsets.clone(), ..chosen };
         };
-        let mut earlier = BTreeMap::new();
-        for one in uploaded.offsets.values().flatten() {
-            if uploaded.topics.get(&one.topic) == image.topic_ids.get(&one.topic) {
-                earlier.extend(one.partitions.iter().map(|old| ((&one.group, &one.topic, old.partition), old)));
-            }
-        }
+        let has_same_topic = |one: &&TopicOffsets| uploaded.topics.get(&one.topic) == image.topic_ids.get(&one.topic);
+        let earlier = OffsetsIndex::of(uploaded.offsets.values().flatten().filter(has_same_topic));
         for (number, one) in newest.offsets.iter().flat_map(|(number, all)| all.iter().map(move |one| (*number, one))) {
-            let mut partitions = Vec::new();
-            for present in &one.partitions {
-                partitions.push(match earlier.get(&(&one.group, &one.topic, present.partition)).copied() {
-                    Some(old) if old.offset < present.offset && is_share(old) == is_share(present) => old.clone(),
-                    Some(old) if old.offset >= present.offset => present.clone(),
-                    _ => {
-                        let start = at_log_start(image, &one.topic, present);
-                        chosen.new_groups.extend((start.offset < present.offset).then(|| one.group.clone()));
-                        start
-                    }
-                });
-            }
-            if partitions != one.partitions {
+            let mut earlier = earlier.matching(one);
+            let choose = |present: PartitionOffset| match earlier.remove(&present.partition) {
+                Some(old) if old.offset < present.offset && is_share(&old) == is_share(&present) => old,
+                Some(old) if old.offset >= present.offset => present,
+                _ => {
+                    let start = at_log_start(image, &one.topic, &present);
+                    chosen.new_groups.extend((start.offset < present.offset).then(|| one.group.clone()));
+                    start
+                }
+            };
+            let mut partitions = PackedOffsets::from_iter(one.partitions.iter().map(choose));
+            if partitions == one.partitions {
+                // A clone shares the memory.
+                partitions = one.partitions.clone();
+            } else {
                 chosen.newest.push(one.clone());
             }
             let (group, topic) = (one.group.clone(), one.topic.clone());
@@ -205,7 +209,7 @@ mod tests {
         }
 
         fn commit(&mut self, time_ms: i64, offset: i64, end: Offset, is_requested: bool) {
-            let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }];
+            let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }].into();
             let offsets = [(0, vec![TopicOffsets { group: "job".into(), topic: "in".into(), partitions }])].into();
             self.cuts.add(time_ms, offsets, [(self.output(), end)].into(), &self.image, is_requested);
         }
@@ -214,7 +218,7 @@ mod tests {
             let stored = Some(TierSummary { end: Offset(end), ..TierSummary::default() });
             let output = self.output();
             self.image.tiers.partitions.insert(output, TieredPartition { stored, ..TieredPartition::default() });
-            self.cuts.choose(&self.image).offsets[&0][0].partitions[0].offset
+            self.cuts.choose(&self.image).offsets[&0][0].partitions.iter().next().unwrap().offset
         }
     }
 

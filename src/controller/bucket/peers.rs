@@ -3,7 +3,7 @@
 use crate::replica_states::ReplicaState;
 use futures::future::BoxFuture;
 use highwater_ids::{BrokerId, LeaderEpoch, TopicPartition};
-use highwater_tier::checkpoint::contents::TopicOffsets;
+use highwater_tier::checkpoint::offsets::TopicOffsets;
 use highwater_tier::checkpoint::supplement::SavedConfigs;
 
 pub trait BucketPeers: Send + Sync + 'static {

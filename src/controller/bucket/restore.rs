@@ -8,9 +8,8 @@ use highwater_metadata::bucket_change::{RestoredPartition, RestoredPartitions};
 use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_tier::checkpoint::contents::{
-    Contents, PartitionOffset, SavedPartition, SavedTopic, Secrets, TopicOffsets,
-};
+use highwater_tier::checkpoint::contents::{Contents, SavedPartition, SavedTopic, Secrets};
+use highwater_tier::checkpoint::offsets::{OffsetsIndex, PartitionOffset, TopicOffsets};
 use highwater_tier::checkpoint::supplement;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -130,7 +129,7 @@ pub fn offsets(contents: &Contents) -> Vec<TopicOffsets> {
         let partitions = saved.partitions.iter().filter_map(|committed| {
             let partition = topic.partitions.get(usize::try_from(committed.partition).ok()?)?;
             let end = partition.tiered.map_or(Offset::ZERO, |tiered| tiered.covered_end());
-            Some(PartitionOffset { offset: committed.offset.min(end.0), ..committed.clone() })
+            Some(PartitionOffset { offset: committed.offset.min(end.0), ..committed })
         });
         Some(TopicOffsets { group: saved.group.clone(), topic: saved.topic.clone(), partitions: partitions.collect() })
     });
@@ -139,11 +138,10 @@ pub fn offsets(contents: &Contents) -> Vec<TopicOffsets> {
 
 /// Replaces the offsets of `contents` by newer ones.
 pub fn use_newest_offsets(contents: &mut Contents, newest: &[TopicOffsets]) {
-    let newest: BTreeMap<_, _> = newest.iter().map(|one| ((one.group.as_str(), one.topic.as_str()), one)).collect();
+    let newest = OffsetsIndex::of(newest);
     for saved in contents.offsets.values_mut().flatten() {
-        if let Some(newer) = newest.get(&(saved.group.as_str(), saved.topic.as_str())) {
-            saved.partitions = newer.partitions.clone();
-        }
+        let mut newer = newest.matching(saved);
+        saved.partitions = saved.partitions.iter().map(|old| newer.remove(&old.partition).unwrap_or(old)).collect();
     }
 }
 
@@ -187,6 +185,17 @@ mod tests {
         assert_eq!(image.partition(last).map(|last| last.leader_epoch), Some(LeaderEpoch(10_005)));
         assert_eq!((image.tiers.partitions.len(), image.tiers.partitions[&last].revision), (6_000, 1_000_003));
         assert_eq!(partitions(&contents, &image, 2), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn newest_offsets_reach_a_topic_that_spans_two_pages() {
+        let page = |partition, offset| {
+            let partitions = vec![PartitionOffset { partition, offset, metadata: String::new() }].into();
+            TopicOffsets { group: "g".into(), topic: "orders".into(), partitions }
+        };
+        let mut contents = Contents { offsets: [(0, vec![page(0, 1), page(1, 2)])].into(), ..contents(2) };
+        use_newest_offsets(&mut contents, &[page(1, 9)]);
+        assert_eq!(contents.offsets[&0], [page(0, 1), page(1, 9)]);
     }
 
     #[test]

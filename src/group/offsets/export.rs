@@ -5,7 +5,8 @@ use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_platform::clock;
-use highwater_tier::checkpoint::contents::{PartitionOffset, SHARE_START, TopicOffsets};
+use highwater_tier::checkpoint::offsets::{PartitionOffset, SHARE_START, TopicOffsets};
+use std::sync::Arc;
 
 /// The size from which a page takes no further offset.
 const PAGE_BYTES: usize = 1 << 20;
@@ -24,7 +25,12 @@ impl Coordinator {
         let mut led = self.runtime.partitions().into_iter();
         let partition = led.find(|led| led.id.partition == number && led.epoch >= epoch && !led.is_gone());
         let groups = partition.ok_or(GroupError::NotCoordinator)?.groups().ok_or(GroupError::Loading)?;
-        let (mut page, mut bytes) = (Vec::<TopicOffsets>::new(), 0);
+        let (mut page, mut bytes) = (Vec::<(&str, Arc<str>, Vec<PartitionOffset>)>::new(), 0);
+        let pack = |(group, topic, offsets): (&str, Arc<str>, Vec<_>)| TopicOffsets {
+            group: group.into(),
+            topic: topic.to_string(),
+            partitions: offsets.into(),
+        };
         let image = self.runtime.image();
         for handle in groups.iter().filter(|handle| after.is_none_or(|(group, ..)| handle.group.as_str() >= group)) {
             let (group, state) = (handle.group.as_str(), handle.lock());
@@ -34,25 +40,21 @@ impl Coordinator {
                     continue;
                 }
                 if bytes >= PAGE_BYTES {
-                    return Ok((page, true));
+                    return Ok((page.into_iter().map(pack).collect(), true));
                 }
                 bytes += OFFSET_BYTES + committed.metadata.len();
                 let metadata = if is_share { SHARE_START } else { &*committed.metadata };
                 let offset = PartitionOffset { partition, offset: committed.offset, metadata: metadata.to_string() };
-                match page.last_mut().filter(|last| last.group == group && last.topic == *topic) {
-                    Some(last) => last.partitions.push(offset),
+                match page.last_mut().filter(|last| last.0 == group && last.1 == topic) {
+                    Some((.., offsets)) => offsets.push(offset),
                     None => {
                         bytes += group.len() + topic.len();
-                        page.push(TopicOffsets {
-                            group: group.into(),
-                            topic: topic.to_string(),
-                            partitions: vec![offset],
-                        });
+                        page.push((group, topic, vec![offset]));
                     }
                 }
             }
         }
-        Ok((page, false))
+        Ok((page.into_iter().map(pack).collect(), false))
     }
 
     /// Commits restored offsets, as an operator's reset does. They get no leader epoch, because they may have been capped.
@@ -64,7 +66,7 @@ impl Coordinator {
             return self.reset_share_offsets(&group, starts.collect()).await;
         }
         let mut commit = OffsetCommit { group, generation: -1, ..OffsetCommit::default() };
-        for PartitionOffset { partition, offset, metadata } in partitions {
+        for PartitionOffset { partition, offset, metadata } in partitions.iter() {
             if self.is_offset_metadata_too_large(&metadata) {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }

@@ -2,6 +2,7 @@
 //!
 //! Brokers, replicas and group members are left out, because a restored cluster has its own.
 
+use super::offsets::GroupOffsets;
 use highwater_config::broker::may_be_secret;
 use highwater_ids::*;
 use highwater_metadata::access::acl::Acl;
@@ -16,14 +17,7 @@ use highwater_metadata::image::topics::Topic;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The metadata that marks the start offset of a share group. Its runs are not saved, so finished records above the
-/// start are delivered again after a restore.
-pub const SHARE_START: &str = "\0share";
-
 pub type ConfigsByResource = BTreeMap<ConfigResource, BTreeMap<String, String>>;
-
-/// The committed offsets of all groups, by the partition of `__consumer_offsets` that holds them.
-pub type GroupOffsets = BTreeMap<i32, Vec<TopicOffsets>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Contents {
@@ -56,21 +50,6 @@ pub struct SavedPartition {
     pub replica_count: usize,
     pub leader_epoch: LeaderEpoch,
     pub tiered: Option<TieredPartition>,
-}
-
-/// The committed offsets of one group in one topic, in the order of their partitions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicOffsets {
-    pub group: String,
-    pub topic: String,
-    pub partitions: Vec<PartitionOffset>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PartitionOffset {
-    pub partition: i32,
-    pub offset: i64,
-    pub metadata: String,
 }
 
 /// The facts that enter the bucket only encrypted.

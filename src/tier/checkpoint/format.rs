@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi;
 use highwater_ids::{ClusterId, RaftIndex};
 use highwater_metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
-use std::io::Read;
+use std::io::{self, BufReader, BufWriter, Read};
 use uuid::Uuid;
 
 const MAGIC: &[u8; 4] = b"HWCP";
@@ -78,25 +78,26 @@ impl Checkpoint {
             return Err(CheckpointError::damaged("its checksum does not match"));
         }
         // As release 0.4 does, this passes the whole body to the decoder.
-        let (contents, secrets) = decode(&decompress(body)?, BYTES_MAX).map_err(CheckpointError::damaged)?;
+        let mut plain = Vec::new();
+        decompress(body)?.read_to_end(&mut plain).map_err(CheckpointError::damaged)?;
+        let (contents, secrets) = decode(&plain, BYTES_MAX).map_err(CheckpointError::damaged)?;
         let supplement = body.strip_prefix(&SKIPPABLE_FRAME).map(decode_supplement).transpose()?;
         Ok(Checkpoint { header, contents, secrets, supplement })
     }
 }
 
-fn decompress(frames: &[u8]) -> Result<Vec<u8>, CheckpointError> {
-    let mut plain = Vec::new();
-    let decoder = zstd::stream::read::Decoder::with_buffer(frames).map_err(CheckpointError::damaged)?;
-    decoder.take(BYTES_MAX as u64 + 1).read_to_end(&mut plain).map_err(CheckpointError::damaged)?;
-    Ok(plain)
+fn decompress(frames: &[u8]) -> Result<impl Read, CheckpointError> {
+    Ok(zstd::Decoder::with_buffer(frames).map_err(CheckpointError::damaged)?.take(BYTES_MAX as u64 + 1))
 }
 
 fn encode_supplement(supplement: &Supplement) -> Result<Vec<u8>, CheckpointError> {
-    let json = serde_json::to_vec(supplement).map_err(CheckpointError::encoding)?;
-    if json.len() > BYTES_MAX {
+    // The JSON is ten times as large as the offsets, so it is never in memory as a whole.
+    let mut writer = BufWriter::new(zstd::Encoder::new(Vec::new(), ZSTD_LEVEL).map_err(CheckpointError::encoding)?);
+    serde_json::to_writer(&mut writer, supplement).map_err(CheckpointError::encoding)?;
+    let packed = writer.into_inner().map_err(CheckpointError::encoding)?.finish().map_err(CheckpointError::encoding)?;
+    if io::copy(&mut decompress(&packed)?, &mut io::sink()).map_err(CheckpointError::encoding)? > BYTES_MAX as u64 {
         return Err(CheckpointError::encoding("its supplement is too large"));
     }
-    let packed = zstd::bulk::compress(&json, ZSTD_LEVEL).map_err(CheckpointError::encoding)?;
     let length = u32::try_from(packed.len()).map_err(CheckpointError::encoding)?;
     Ok([&SKIPPABLE_FRAME[..], &length.to_le_bytes(), &packed].concat())
 }
@@ -105,7 +106,7 @@ fn encode_supplement(supplement: &Supplement) -> Result<Vec<u8>, CheckpointError
 fn decode_supplement(frame: &[u8]) -> Result<Supplement, CheckpointError> {
     let packed = frame.split_first_chunk().and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize));
     let json = decompress(packed.ok_or_else(|| CheckpointError::damaged("its supplement is cut off"))?)?;
-    serde_json::from_slice(&json).map_err(CheckpointError::damaged)
+    serde_json::from_reader(BufReader::new(json)).map_err(CheckpointError::damaged)
 }
 
 /// Returns the header and the checksum of the body.

@@ -12,6 +12,7 @@ pub mod contents;
 pub mod error;
 pub mod format;
 pub mod hold;
+pub mod offsets;
 pub mod schemas;
 pub mod secrets;
 pub mod storage;

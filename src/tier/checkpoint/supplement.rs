@@ -1,7 +1,7 @@
 //! The facts that release 0.4 does not write. They are stored as JSON in a frame that its decoder skips, so fields may
 //! be added.
 
-use super::contents::TopicOffsets;
+use super::offsets::TopicOffsets;
 use super::schemas::SchemasObject;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{Change, Definition, Effect};
