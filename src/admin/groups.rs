@@ -67,6 +67,7 @@ fn is_without_groups(image: &Image) -> bool {
 impl Groups for GroupsService {
     async fn list(&self, request: Request<ListGroupsRequest>) -> Reply<ListGroupsResponse> {
         let request = request.into_inner();
+        let _turn = if request.local_only { None } else { self.parts.listings.acquire().await.ok() };
         let image = self.parts.image();
         let mut told = match self.parts.groups.get() {
             Some(groups) => views::groups::local(groups, &image, self.parts.me(), clock::wall_ms()),

@@ -59,6 +59,7 @@ impl Transactions for TransactionsService {
             let request = ListTransactionsRequest { forwarded: true, ..request };
             return self.parts.nodes.forward(broker, rpc::transactions::LIST, request, SILENCE).await;
         }
+        let _turn = self.parts.listings.acquire().await;
         let listing = self.local()?.coordinator.list_all().await;
         Ok(Response::new(views::transactions::list(&listing, &filter, clock::wall_ms())))
     }

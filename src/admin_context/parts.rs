@@ -21,6 +21,7 @@ use highwater_transaction::hanging::Hanging;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 /// Time for an intent. It is shorter than the deadline of a call from the command line.
@@ -54,6 +55,8 @@ pub struct AdminParts {
     pub client_metrics: Arc<Collector>,
     pub groups: LocalGroups,
     pub health_facts_of: HealthFactsLookup,
+    /// Turns to gather a list from all nodes. A call that a holder makes must take none, or nodes would wait for each other.
+    pub listings: Semaphore,
     pub own_health_facts: HealthFactsSource,
     pub mirror_copier: Copier,
     pub registry: Registry,

@@ -11,6 +11,7 @@ use highwater_admin::server::AdminPort;
 use highwater_admin_context::nodes::{AdminAddressLookup, Nodes};
 use highwater_admin_context::parts::LocalGroups;
 use highwater_admin_context::parts::{AdminParts, LocalTransactions, TransactionParts};
+use highwater_budget::{Share, pool};
 use highwater_client::peers;
 use highwater_client_metrics::collector::Collector;
 use highwater_cluster::channel::Channel;
@@ -65,6 +66,9 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+/// The admin port gathers one list of all groups or transactions at a time for so much of its memory.
+const LISTING_BYTES: usize = 64 << 20;
+
 /// When a start first tells how many logs are open, and how often after that.
 const FIRST_PROGRESS_AFTER: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,6 +122,7 @@ impl StartedParts {
         let other_nodes = share_leaders.clone();
         let admin_address_of = admin_address_lookup(&node.quorum);
         let parts = AdminParts {
+            listings: tokio::sync::Semaphore::new(pool(Share::Admin).capacity().div_ceil(LISTING_BYTES)),
             health_facts_of: Arc::new(move |node, thorough| {
                 Box::pin(other_nodes.clone().ask_health_facts(node, thorough))
             }),

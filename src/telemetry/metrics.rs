@@ -444,7 +444,7 @@ metrics! {
     MEMORY_REFUSALS = counter("highwater_memory_refusals_total", "refusals",
         "Times that the share refused new state or work, or closed a stalled connection.").of(&["share"]);
     CLIENT_MEMORY = gauge("highwater_memory_client_bytes", "bytes",
-        "Memory of a client's connections, requests and unwritten responses. Only the largest clients are listed.")
+        "Memory of a client's connections, requests and unwritten responses. Lists the largest clients above 1 MiB.")
         .of(&["principal", "client_id", "host"]);
 
     ["process"]

@@ -1,6 +1,7 @@
 //! Holds the lines that wait for the disk, and decides which lines are omitted.
 
 use super::entry::{Class, time_now};
+use highwater_budget::{Share, pool};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,9 @@ impl Queue {
     /// Charges a line to its budget, or counts it as omitted. A period has one line for each fingerprint.
     pub(crate) fn admit(&mut self, class: Class, caller: &str, fingerprint: Option<u64>) -> bool {
         let is_admitted = match class {
-            Class::Change => self.lines.len() < QUEUED_CHANGES_BYTES_MAX,
+            Class::Change => {
+                self.lines.len() < pool(Share::Admin).capacity().clamp(2 * QUEUED_BYTES_MAX, QUEUED_CHANGES_BYTES_MAX)
+            }
             _ => self.lines.len() < QUEUED_BYTES_MAX && self.charge(class, caller, fingerprint),
         };
         if !is_admitted {
