@@ -62,6 +62,15 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
             respond!(|request| $handler(&context, request) $(, $finish)?)
         };
     }
+    // For short requests whose handlers hold a long list while they wait.
+    macro_rules! in_turn {
+        ($handler:path $(, $finish:path)?) => {
+            respond!(|request| async {
+                let _turn = context.pools().listing_turn(key).await;
+                $handler(&context, request).await
+            } $(, $finish)?)
+        };
+    }
     // For admin calls, whose error messages programs match.
     macro_rules! worded {
         ($handler:path) => {
@@ -144,13 +153,18 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
             }))
         }
         OFFSET_FOR_LEADER_EPOCH => later!(fetch::epochs::handle),
-        DESCRIBE_ACLS => worded!(acls::requests::describe),
+        DESCRIBE_ACLS => in_turn!(acls::requests::describe, KafkaWording::in_kafkas_words),
         CREATE_ACLS => worded!(acls::requests::create),
         DELETE_ACLS => worded!(acls::requests::delete),
-        DESCRIBE_CONFIGS => worded!(configs::describe::handle),
+        DESCRIBE_CONFIGS => {
+            let request = decode(key, version, body)?;
+            Started::Later(Box::pin(async move {
+                Outcome::encoded(configs::describe_frame::build(&context, header.correlation_id, request).await)
+            }))
+        }
         ALTER_CONFIGS => worded!(configs::replace::handle),
         ALTER_REPLICA_LOG_DIRS => audited!(cluster::alter_log_dirs::handle),
-        DESCRIBE_LOG_DIRS => later!(cluster::log_dirs::describe),
+        DESCRIBE_LOG_DIRS => in_turn!(cluster::log_dirs::describe),
         CREATE_PARTITIONS => worded!(topics::create_delete::create_partitions),
         DELETE_GROUPS => audited!(groups::classic::delete),
         ELECT_LEADERS => worded!(topics::elections::elect),
@@ -173,7 +187,7 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
         UPDATE_FEATURES => worded!(cluster::update_features::update),
         DESCRIBE_CLUSTER => later!(cluster::brokers::describe),
         WRITE_TXN_MARKERS => audited!(transactions::markers::write),
-        DESCRIBE_PRODUCERS => later!(transactions::producers::describe),
+        DESCRIBE_PRODUCERS => in_turn!(transactions::producers::describe),
         UNREGISTER_BROKER => worded!(cluster::brokers::unregister),
         DESCRIBE_TRANSACTIONS => later!(transactions::describe::describe),
         LIST_TRANSACTIONS => later!(transactions::describe::list),

@@ -1,10 +1,12 @@
 //! The pools of memory that connections draw on, and the sizes that follow from the node's limit.
 
 use highwater_budget::{Lease, Pool, Share, node, pool};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Bytes of a request, and of unwritten responses, that the lease of their connection covers.
 pub(crate) const COVERED_BYTES: usize = 4 << 10;
@@ -18,6 +20,8 @@ pub(crate) const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_BYTES_MAX: usize = 55 << 20;
 /// Fetches do not shrink below this, unless their pool holds only a few of that size.
 const FETCH_BYTES_FLOOR: usize = 1 << 20;
+/// A node builds one listing of each kind at a time for so much memory of its handlers.
+const LISTING_BYTES: usize = 64 << 20;
 
 #[derive(Clone)]
 pub(crate) struct Pools {
@@ -31,6 +35,8 @@ pub(crate) struct Pools {
     pub is_of_brokers: bool,
     /// One permit for each large read that may be ready to run.
     read_turns: Arc<Semaphore>,
+    /// By API key, so that a listing that waits for a slow disk holds up no other kind.
+    listing_turns: Arc<Mutex<BTreeMap<i16, Arc<Semaphore>>>>,
 }
 
 impl Pools {
@@ -38,20 +44,41 @@ impl Pools {
         let [requests, handlers, responses] = [Share::Requests, Share::Handlers, Share::Responses]
             .map(|share| pool(if is_of_brokers { Share::Replication } else { share }).clone());
         let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
-        Pools { requests, handlers, responses, is_of_brokers, read_turns: Arc::new(Semaphore::new(2 * threads)) }
+        Pools {
+            requests,
+            handlers,
+            responses,
+            is_of_brokers,
+            read_turns: Arc::new(Semaphore::new(2 * threads)),
+            listing_turns: Arc::default(),
+        }
     }
 
     #[cfg(test)]
     pub(crate) fn with_limit(bytes: usize) -> Pools {
         let [requests, handlers, responses] =
             [Share::Requests, Share::Handlers, Share::Responses].map(|share| Pool::new(share, bytes));
-        Pools { requests, handlers, responses, is_of_brokers: false, read_turns: Arc::new(Semaphore::new(2)) }
+        Pools {
+            requests,
+            handlers,
+            responses,
+            is_of_brokers: false,
+            read_turns: Arc::new(Semaphore::new(2)),
+            listing_turns: Arc::default(),
+        }
     }
 
     /// Returns how many bytes of records one more fetch may hold. The number shrinks as unwritten responses grow.
     pub(crate) fn fetch_allowance(&self) -> usize {
         let floor = FETCH_BYTES_FLOOR.min(self.responses.limit() / 16);
         (self.responses.available() / if self.is_of_brokers { 3 } else { 8 }).clamp(floor, FETCH_BYTES_MAX)
+    }
+
+    /// Waits for a turn to build a response whose size follows the cluster's state, and not the request.
+    pub(crate) async fn listing_turn(&self, api_key: i16) -> Option<OwnedSemaphorePermit> {
+        let new = || Arc::new(Semaphore::new(self.handlers.capacity().div_ceil(LISTING_BYTES)));
+        let turns = self.listing_turns.lock().entry(api_key).or_insert_with(new).clone();
+        turns.acquire_owned().await.ok()
     }
 
     /// Leases memory for records. A caller that `has_priority` passes the queue while the pool has slack.

@@ -29,7 +29,7 @@ impl Outcome {
     }
 
     /// A response that cannot be encoded is a bug here, and closes the connection.
-    fn encoded(frame: Result<VecDeque<Bytes>, CodecError>) -> Outcome {
+    pub(crate) fn encoded(frame: Result<VecDeque<Bytes>, CodecError>) -> Outcome {
         match frame {
             Ok(segments) => Outcome::Reply(Reply::of_segments(segments)),
             Err(error) => Outcome::Close(error.into()),

@@ -9,6 +9,7 @@
 pub(crate) mod alter;
 mod broker_loggers;
 pub(crate) mod describe;
+pub(crate) mod describe_frame;
 pub(crate) mod list;
 pub(crate) mod replace;
 pub(crate) mod resource;

@@ -1,7 +1,7 @@
 //! Runs work that decompresses a producer's batches, as a blocking job within the node's memory.
 //!
-//! Nobody knows how large a batch is before it is decompressed. So the work gets a modest bound first, and runs a
-//! second time if a batch exceeds that bound.
+//! Nobody knows how large a batch is before it is decompressed. So the work gets a modest bound first, and runs
+//! again with a higher one if a batch exceeds it.
 
 use crate::context::RequestContext;
 use crate::memory::piece_bytes_max;
@@ -35,6 +35,6 @@ pub(super) async fn run<T: Send + 'static>(
         if bound == largest || !results.iter().any(&is_too_large) {
             return results;
         }
-        bound = largest;
+        bound = (4 * bound).clamp(1, largest);
     }
 }

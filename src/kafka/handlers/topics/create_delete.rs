@@ -9,6 +9,7 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{submit_valid, timeout};
+use crate::memory::piece_bytes_max;
 use crate::names::{QUORUM_TOPIC, text, topic_name};
 use highwater_config::general::DELETE_TOPIC_ENABLE;
 use highwater_config::topic;
@@ -30,6 +31,9 @@ use kafka_protocol::messages::{
 };
 use std::collections::{BTreeMap, HashMap};
 use uuid::Uuid;
+
+/// The memory of the configs of one created topic in a response, decoded and encoded.
+const CONFIGS_BYTES: usize = 12 << 10;
 
 fn count_names<'a>(names: impl Iterator<Item = &'a str>) -> HashMap<&'a str, usize> {
     let mut counts = HashMap::new();
@@ -69,14 +73,19 @@ pub(crate) async fn create(
     charges.finish(context, &results);
     let image = services.quorum.image();
     let layers = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
-    let rows = request.topics.iter().zip(results).map(|(topic, result)| {
+    let rows = request.topics.iter().zip(results).enumerate().map(|(number, (topic, result))| {
         let set = topic
             .configs
             .iter()
             .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())));
-        created(context.version, &topic.name, result, |replicas| {
+        let mut row = created(context.version, &topic.name, result, |replicas| {
             config_view::of_new_topic(&set.clone().collect(), &layers, replicas)
-        })
+        });
+        if number >= piece_bytes_max() / CONFIGS_BYTES && row.configs.is_some() {
+            // The topic is created all the same.
+            (row.configs, row.topic_config_error_code) = (Some(Vec::new()), Code::MessageTooLarge.code());
+        }
+        row
     });
     CreateTopicsResponse::default().with_topics(rows.collect())
 }
