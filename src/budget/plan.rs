@@ -14,6 +14,8 @@ use super::share::{Share, ShareKind};
 const PROGRAM_BYTES: usize = 32 << 20;
 /// The part of the budget that all tables together may take.
 const TABLES_PERCENT: usize = 52;
+/// The part of the budget that a crowd of connections leaves free among the tables.
+const HEADROOM_PERCENT: usize = 3;
 /// Above this part of its limit, a node closes stalled connections.
 pub(crate) const SHEDDING_PERCENT: usize = 80;
 /// Other shares cannot take this fraction of a share from it.
@@ -50,6 +52,10 @@ pub(crate) fn limits(node_limit: usize, used: &ByShare, measured: usize) -> BySh
     for share in of_kind(ShareKind::Table) {
         limits[share as usize] = limits[share as usize].min(claimed[share as usize] + free);
     }
+    // Beyond half of their share, connections leave room for the other tables. Idle ones are closed for that.
+    let (connections, headroom) = (Share::Connections as usize, budget / 100 * HEADROOM_PERCENT);
+    let yielding = (claimed[connections] + free).saturating_sub(headroom).max(part(budget, Share::Connections) / 2);
+    limits[connections] = limits[connections].min(yielding);
     Share::ALL.map(|share| limits[share as usize].min(share.bytes_max()))
 }
 
@@ -93,6 +99,15 @@ mod tests {
             }
             prop_assert!(PROGRAM_BYTES + limits(limit, &used, 0).iter().sum::<usize>() <= limit / 4 * 3);
         }
+    }
+
+    #[test]
+    fn leaked_connections_make_room_for_other_tables() {
+        let mut used = UNUSED;
+        for share in [Share::Connections, Share::Logs].repeat(10) {
+            used[share as usize] = limits(256 * MIB, &used, 0)[share as usize];
+        }
+        assert_eq!((used[Share::Connections as usize] / MIB, used[Share::Logs as usize] > 30 * MIB), (23, true));
     }
 
     #[test]

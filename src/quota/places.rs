@@ -4,6 +4,7 @@
 //! does not lock the others out. Kafka's clients connect again when they next need the broker.
 
 use highwater_budget::{Lease, Pool, Shortage};
+use highwater_platform::clock;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,6 +14,8 @@ use tokio::sync::Notify;
 
 /// A connection without a request for this long gives way to a new one.
 const IDLE_MIN: Duration = Duration::from_secs(1);
+/// After this time it also gives way to other state.
+const TRIMMED_IDLE_MIN: Duration = Duration::from_secs(10);
 /// The most connections that have lost their place and are not yet closed.
 const CLOSING_MAX: usize = 32;
 
@@ -68,7 +71,29 @@ pub struct Place {
 
 impl ConnectionPlaces {
     pub fn new(sockets_max: usize, memory: Arc<Pool>) -> Arc<ConnectionPlaces> {
-        Arc::new(ConnectionPlaces { sockets_max, memory, table: Mutex::default() })
+        let places = Arc::new(ConnectionPlaces { sockets_max, memory, table: Mutex::default() });
+        places.memory.trim_with(&places, |places| places.close_idle(clock::now()));
+        places
+    }
+
+    /// Closes idle connections while the share is above its limit, first those of the address that has the most.
+    fn close_idle(&self, now: Instant) {
+        let mut table = self.table.lock();
+        let mut idle = Vec::new();
+        for (address, all) in &table.by_address {
+            let is_idle =
+                |activity: &Activity| activity.idle_since.lock().is_some_and(|at| now >= at + TRIMMED_IDLE_MIN);
+            idle.extend(
+                all.iter().filter(|(_, (it, _))| is_idle(it)).map(|(number, _)| (all.len(), *address, *number)),
+            );
+        }
+        idle.sort_unstable();
+        while self.memory.used() > self.memory.limit()
+            && table.closing < CLOSING_MAX / 2
+            && let Some((_, address, number)) = idle.pop()
+        {
+            table.revoke(address, number);
+        }
     }
 
     /// Admits a connection that takes `bytes` of memory.
@@ -115,6 +140,10 @@ impl PlaceTable {
                 ))
             });
         let (_, _, address, number) = candidates.max()?;
+        self.revoke(address, number)
+    }
+
+    fn revoke(&mut self, address: IpAddr, number: u64) -> Option<usize> {
         let (activity, lease) = self.remove(address, number)?;
         activity.revoked.notify_one();
         self.closing += 1;
@@ -145,7 +174,6 @@ impl Drop for Place {
 mod tests {
     use super::*;
     use highwater_budget::Share;
-    use highwater_platform::clock;
     use std::task::{Context, Waker};
 
     fn address(last: u8) -> IpAddr {
@@ -169,6 +197,16 @@ mod tests {
         assert_eq!(revoked(&all), [2]);
         drop((all, new));
         assert_eq!((places.memory.used(), places.table.lock().closing), (0, 0));
+    }
+
+    #[test]
+    fn only_idle_connections_close_when_the_share_shrinks() {
+        let (places, now) = (ConnectionPlaces::new(99, Pool::new(Share::Connections, 80)), clock::now());
+        let all = [1, 2, 2].map(|last| places.admit(address(last), 10, now).unwrap());
+        all[2].activity.set_idle_since(None);
+        places.memory.fix_limit(20);
+        places.close_idle(now + TRIMMED_IDLE_MIN);
+        assert_eq!(revoked(&all), [1]);
     }
 
     #[test]
