@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 /// The most producers remembered for one partition. Beyond it refusals are forgotten, and further gaps count as errors
 /// at once.
 const PRODUCERS_MAX: usize = 1_000;
+/// The same for producers that the node has no memory for.
+const FLOOD_NOTED_MAX: usize = 50;
 /// How long a refusal explains a gap. After this time the client has given the refused batch up.
 const REFUSAL_TIME: Duration = Duration::from_secs(10);
 /// How long a gap may come from one batch that overtook another. A client that takes batches back sends them again
@@ -72,6 +74,8 @@ pub(crate) struct Refusals {
     gaps: HashMap<ProducerId, Gap>,
     /// When this broker last became leader. A re-election of the same leader does not count.
     leads_since: Option<Instant>,
+    /// When a refusal was last forgotten early, or not noted.
+    forgot_at: Option<Instant>,
 }
 
 impl Refusals {
@@ -91,6 +95,9 @@ impl Refusals {
         match refusal.filter(|refusal| refusal.epoch == first.producer_epoch && refusal.is_kept(now)) {
             Some(earlier) if earlier.is_before(first.base_sequence) => Err(earlier.reason.error(hint)),
             Some(_) => Ok(()),
+            None if self.forgot_at.is_some_and(|at| now.duration_since(at) < REFUSAL_TIME) => {
+                Err(self.note(records, Reason::NotEnoughReplicas, hint, now))
+            }
             // If too many producers are noted already, each would be refused again and again.
             None if self.by_producer.len() >= PRODUCERS_MAX => Ok(()),
             None if self.leads_since.is_some_and(|since| now.duration_since(since) < NEW_LEADER_TIME) => {
@@ -118,6 +125,14 @@ impl Refusals {
                 }
                 Ok(value)
             }
+            // A flood of producers would fill the refusals of every partition.
+            Err(PartitionError::Append(AppendError::TooManyProducers(_)))
+                if self.by_producer.len() >= FLOOD_NOTED_MAX
+                    && producers(records).all(|header| !self.by_producer.contains_key(&header.producer_id)) =>
+            {
+                self.forgot_at = Some(now);
+                Err(PartitionError::NotEnoughReplicas)
+            }
             Err(
                 PartitionError::NotEnoughReplicas
                 | PartitionError::Append(AppendError::TooManyTransactions { .. } | AppendError::TooManyProducers(_)),
@@ -140,6 +155,7 @@ impl Refusals {
         for header in producers(records) {
             if self.by_producer.len() >= PRODUCERS_MAX && !self.by_producer.contains_key(&header.producer_id) {
                 self.by_producer.clear();
+                self.forgot_at = Some(now);
             }
             let (epoch, sequence, end) = (header.producer_epoch, header.base_sequence, sequence_after(header));
             let fresh = Refusal { epoch, sequence, end, reason, at: now };
@@ -330,6 +346,20 @@ mod tests {
         assert!(refusals.admit(&batch(1, 71), |_| true, HINT, now).is_ok(), "the log judges those that it knows");
         assert!(begins(&mut refusals, 70, now).is_ok(), "the refused batch itself");
         assert!(begins(&mut refusals, 71, now + REFUSAL_TIME).is_ok(), "the client gave the refused one up");
+    }
+
+    #[test]
+    fn a_flood_of_refused_producers_lets_no_batch_pass_an_earlier_one() {
+        let shortage = highwater_budget::Shortage { share: highwater_budget::Share::Producers, limit: 0 };
+        for is_short in [false, true] {
+            let (mut refusals, now) = (Refusals::default(), clock::now());
+            for id in (100..200).chain([9]).chain(200..2_000) {
+                let error = if is_short { AppendError::TooManyProducers(shortage) } else { AppendError::NoSpace };
+                refusals.judge::<()>(&batch_of(&["a"], (id, 1, 0)), Err(error.into()), HINT, now).unwrap_err();
+            }
+            assert!(!is_short || refusals.by_producer.len() <= FLOOD_NOTED_MAX);
+            assert!(begins(&mut refusals, 1, now).is_err() && begins(&mut refusals, 0, now).is_ok());
+        }
     }
 
     #[test]
