@@ -13,6 +13,7 @@ use super::runtime::GroupRuntime;
 use super::settings::{AWAKE_GROUP_BYTES, MEMBER_BYTES};
 use highwater_metadata::coordinator_memory::{Claim, CoordinatorMemory};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A member's subscription and its assignment may always grow to this size.
 const SMALL_BYTES: usize = 512;
@@ -31,8 +32,13 @@ impl GroupRuntime {
         if self.is_crowded(partition) {
             self.wake_sweeper.notify_one();
         }
-        self.admit(AWAKE_GROUP_BYTES, Claim::New)?;
-        positions.admit(SMALL_BYTES, Claim::New, &self.image())?;
+        let has_room = self.has_room(AWAKE_GROUP_BYTES, Claim::New)
+            && positions.has_room(SMALL_BYTES, 0, Claim::New, &self.image());
+        if !has_room {
+            let claim = if partition.has_few_alike(group) { Claim::NewName } else { Claim::New };
+            self.admit(AWAKE_GROUP_BYTES, claim)?;
+            positions.admit(SMALL_BYTES, claim, &self.image())?;
+        }
         partition.group_or_new(group, self.settings.rules, self.timers.now())
     }
 
@@ -52,7 +58,16 @@ impl GroupRuntime {
         // The image gets a copy of these bytes.
         match known {
             Some(known) if bytes > known.max(SMALL_BYTES) => self.admit(2 * (bytes - known), Claim::Growth),
-            None if joins => self.admit(MEMBER_BYTES + 2 * bytes, handle.map_or(Claim::New, |_| Claim::Addition)),
+            None if joins => {
+                let claim = match handle.as_ref().map(|handle| handle.lock()) {
+                    // `group_or_new` looks at the name.
+                    None => Claim::NewName,
+                    // A flood of members elsewhere must not keep a restarted application out.
+                    Some(state) if state.machine.member_count() == 0 && !state.offsets.is_empty() => Claim::Growth,
+                    Some(_) => Claim::Addition,
+                };
+                self.admit(MEMBER_BYTES + 2 * bytes, claim)
+            }
             _ => Ok(()),
         }
     }
@@ -90,6 +105,24 @@ impl GroupRuntime {
     /// Admits `bytes` more of groups and members.
     pub(crate) fn admit(&self, bytes: usize, claim: Claim) -> Result<(), GroupError> {
         if bytes == 0 || self.has_room(bytes, claim) { Ok(()) } else { Err(self.memory.groups.pool().refuse().into()) }
+    }
+
+    /// Tells a group of the consumer protocol whether its next event may assign more partitions than it has.
+    pub(crate) fn admit_partitions(&self, machine: &mut Machine, claim: Claim) {
+        let Machine::Consumer(group) = machine else { return };
+        group.may_grow = self.has_room(1, claim);
+        if !group.may_grow {
+            self.memory.withholds_partitions.store(true, Relaxed);
+        }
+    }
+
+    /// Assigns the partitions that groups had no memory for, if there is some now.
+    pub(crate) fn assign_withheld_partitions(&self) {
+        let withholds = &self.memory.withholds_partitions;
+        if withholds.load(Relaxed) && self.admit(AWAKE_GROUP_BYTES, Claim::Addition).is_ok() {
+            withholds.store(false, Relaxed);
+            self.notify_topics_changed(&self.partitions());
+        }
     }
 
     /// Tells whether the partition's unused groups must make room.

@@ -6,7 +6,7 @@ use highwater_metadata::coordinator_memory::CoordinatorMemory;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 #[derive(Clone, Debug)]
 pub(crate) struct GroupPools {
@@ -20,6 +20,8 @@ pub(crate) struct GroupMemory {
     pub offsets: CoordinatorMemory,
     pub share_states: CoordinatorMemory,
     pub responses: Portion,
+    /// A group may lack partitions of its topics, because the memory for groups was used up.
+    pub withholds_partitions: AtomicBool,
     /// Offsets that wait for their replication or their transaction.
     pending: Mutex<Lease>,
     /// The size of all members. Bound: `highwater.group.memory.max.bytes`.
@@ -34,6 +36,7 @@ impl GroupMemory {
             offsets: of(&pools.offsets),
             share_states: of(&pools.queues),
             responses: Portion::of(Share::Responses, 2),
+            withholds_partitions: AtomicBool::new(false),
             pending: Mutex::new(pools.offsets.charge(0)),
             member_bytes: AtomicUsize::new(0),
         })

@@ -19,6 +19,7 @@ use super::unheard_statics::UnheardStatics;
 use futures::future::BoxFuture;
 use highwater_ids::*;
 use highwater_metadata::command::GroupChange;
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
@@ -155,6 +156,7 @@ impl GroupRuntime {
         }
         let had_members = state.machine.member_count() > 0;
         state.machine.use_image(|| self.image());
+        self.admit_partitions(&mut state.machine, Claim::Growth);
         let (value, mut effects) = act(&mut state, now);
         effects.extend(state.machine.downgrade(now));
         let follow_up = state.perform(effects);

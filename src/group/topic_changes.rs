@@ -3,6 +3,7 @@
 
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
+use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::event::Event;
 use highwater_metadata::update::Updates;
 use std::sync::{Arc, Weak};
@@ -52,11 +53,14 @@ impl GroupRuntime {
     }
 
     /// Tells groups of the consumer protocol that topics were created, deleted or given more partitions.
-    fn notify_topics_changed(&self, partitions: &[Arc<OffsetsPartition>]) {
+    pub(crate) fn notify_topics_changed(&self, partitions: &[Arc<OffsetsPartition>]) {
         for partition in partitions {
             for handle in partition.groups().unwrap_or_default() {
                 if handle.lock().machine.follows_topics() {
-                    self.with_group(partition, &handle, |state, now| ((), state.machine.topics_changed(now)));
+                    self.with_group(partition, &handle, |state, now| {
+                        self.admit_partitions(&mut state.machine, Claim::Addition);
+                        ((), state.machine.topics_changed(now))
+                    });
                 }
             }
         }

@@ -13,19 +13,35 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The most by which a failover is expected to multiply a broker's state. A broker that leads few partitions may have
 /// the largest ones.
 const FAILOVER_GROWTH_MAX: usize = 4;
+/// Names are compared by their first words, because a random suffix may look like a word.
+const NAME_WORDS: usize = 2;
 
-/// The purpose of more memory. Its number tells how many eighths of the share it may fill, so that existing state
+/// The purpose of more memory. Its number tells how many sixteenths of the share it may fill, so that existing state
 /// keeps working when new state is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// State that may be dropped.
-    Unused = 5,
+    Unused = 10,
     /// A new group or transactional id.
-    New = 6,
+    New = 12,
+    /// The same, if few others have a [similar name](has_few_alike).
+    NewName = 13,
     /// A new member, offset or transaction of an existing group or id.
-    Addition = 7,
+    Addition = 14,
     /// A member, offset or transaction becomes larger.
-    Growth = 8,
+    Growth = 16,
+}
+
+/// Tells whether at most one of `others` differs from `name` only in numbers and random parts.
+///
+/// A client that invents a name at each start leaves state that lasts for days. It must not keep other applications out.
+pub fn has_few_alike<'a>(name: &str, others: impl Iterator<Item = &'a str>) -> bool {
+    fn words(name: &str) -> impl Iterator<Item = &str> {
+        let is_word =
+            |part: &&str| part.chars().all(char::is_alphabetic) && !part.chars().all(|c| c.is_ascii_hexdigit());
+        name.split(|c: char| !c.is_alphanumeric()).filter(is_word).take(NAME_WORDS)
+    }
+    others.filter(|other| words(other).eq(words(name))).nth(1).is_none()
 }
 
 /// The memory of one kind of state, in all partitions of an internal topic that this broker leads.
@@ -69,7 +85,7 @@ impl CoordinatorMemory {
     /// Tells whether `bytes` more fit now and after a failover. `common` bytes of the share are the same on all nodes.
     pub fn has_room(&self, bytes: usize, common: usize, claim: Claim, image: &Image) -> bool {
         let (own, eighth) = (self.held() + bytes, self.pool.capacity() / 8);
-        let own_max = (eighth * claim as usize).saturating_sub(common);
+        let own_max = (eighth * claim as usize / 2).saturating_sub(common);
         if own * FAILOVER_GROWTH_MAX > own_max && self.after_failover(own, image) > own_max {
             return false;
         }
@@ -80,7 +96,11 @@ impl CoordinatorMemory {
         // Other tables have taken the node's free memory. Existing state may overdraw by an eighth.
         let used = self.pool.used();
         let start = self.used_when_full.fetch_min(used, Relaxed).min(used);
-        matches!(claim, Claim::Addition | Claim::Growth) && used + bytes <= start + eighth
+        match claim {
+            Claim::Unused | Claim::New => false,
+            Claim::NewName => used + bytes <= start + eighth / 2,
+            Claim::Addition | Claim::Growth => used + bytes <= start + eighth,
+        }
     }
 
     /// Estimates to how much `bytes` grow if this broker comes to lead all its replicas of the topic.
@@ -91,5 +111,18 @@ impl CoordinatorMemory {
             led += usize::from(partition.leader == Some(self.broker));
         }
         (bytes * hosted / led.max(1)).clamp(bytes, bytes * FAILOVER_GROWTH_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_alike_apart_from_numbers_and_random_parts() {
+        let others = ["console-consumer-17", "console-consumer-xkcdq", "9b2e4c1a-face-4d1e", "77", "billing"];
+        let is_rare = |name| has_few_alike(name, others.into_iter());
+        assert_eq!(["console-consumer-5", "0c3f77aa-12ab-beef"].map(is_rare), [false; 2]);
+        assert_eq!(["billing-2", "console-audit", "orders"].map(is_rare), [true; 3]);
     }
 }

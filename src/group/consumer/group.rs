@@ -31,12 +31,16 @@ pub(crate) struct Group {
     pub(super) rules: Rules,
     /// The metadata image that the current event sees, for topics and configs.
     pub(super) image: Arc<Image>,
+    /// Whether the node has memory for more partitions during the current event.
+    pub may_grow: bool,
     pub(super) epoch: i32,
     /// The epoch that the members' targets were computed for.
     pub(super) assignment_epoch: i32,
     pub(super) assignor: Assignor,
-    /// The subscribed topics and their numbers of partitions when the targets were computed.
+    /// The subscribed topics and their numbers of partitions, as far as the node has memory for them.
     pub(super) partition_counts: PartitionCounts,
+    /// The same, without the changes that wait for the next epoch. Empty if this coordinator does not know them.
+    pub(super) assigned_counts: PartitionCounts,
     pub(super) members: SmallMap<String, Member>,
     pub(super) statics: BTreeMap<String, String>,
     pub(super) owners: BTreeMap<(TopicId, i32), Owner>,
@@ -94,6 +98,8 @@ impl Group {
             assignment_epoch: epoch,
             assignor: Assignor::default(),
             partition_counts: PartitionCounts::default(),
+            assigned_counts: PartitionCounts::default(),
+            may_grow: true,
             members: SmallMap::default(),
             statics: BTreeMap::new(),
             owners: BTreeMap::new(),

@@ -1,6 +1,7 @@
 //! The memory of a group: its estimate, and the dormant form of an empty group.
 
 use super::group::Group;
+use super::target::PartitionCounts;
 use crate::dormant::DormantGroup;
 
 /// The first nodes of a member's lists of partitions.
@@ -18,9 +19,22 @@ impl Group {
 
     /// Estimates the heap beyond the fixed sizes of a group and its members.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let topics = self.partition_counts.0.len() + self.patterns.values().map(|topics| topics.len()).sum::<usize>();
+        let topics =
+            2 * self.partition_counts.0.len() + self.patterns.values().map(|topics| topics.len()).sum::<usize>();
         let members = self.members.len() * LISTS_BYTES + 2 * self.counted.description + self.counted.partition_lists;
         members + self.owners.len() * OWNER_BYTES + topics * TOPIC_BYTES + self.draft.heap_bytes()
+    }
+
+    /// Returns the partitions that the group has already, if the node has no memory for more.
+    pub(super) fn counts_max(&self) -> Option<PartitionCounts> {
+        let mut counts = (!self.may_grow).then(|| self.assigned_counts.clone())?;
+        for (topic, partitions) in
+            self.members.values().flat_map(|member| member.stored.target.iter().chain(&member.stored.assigned))
+        {
+            let count = counts.0.entry(*topic).or_default();
+            *count = partitions.iter().map(|partition| partition.saturating_add(1)).fold(*count, i32::max);
+        }
+        Some(counts)
     }
 
     pub(crate) fn described_bytes(&self, id: &str, instance: Option<&str>) -> Option<usize> {

@@ -74,7 +74,8 @@ impl Group {
     /// Computes every member's target assignment anew.
     fn retarget(&mut self) {
         self.assignor = target::preferred_assignor(self.members.values().map(|member| &member.stored));
-        let found = target::compute(&self.members, self.assignor, &self.patterns, &self.image);
+        let found = target::compute(&self.members, self.assignor, &self.patterns, &self.image, self.counts_max());
+        self.assigned_counts = found.partition_counts.clone();
         self.partition_counts = found.partition_counts;
         let mut cut = (0, 0);
         for (id, target) in found.targets {

@@ -85,6 +85,9 @@ impl Group {
             group.members.values_mut().for_each(|member| member.visibility = visibility.clone());
         }
         group.partition_counts = target::partition_counts(&group.members, &group.patterns, image);
+        if [*topics_hash, !topics_hash].contains(&group.partition_counts.hash()) {
+            group.assigned_counts = group.partition_counts.clone();
+        }
         if !is_whole || group.assignment_epoch != group.epoch {
             group.add_rebalance_cause(RebalanceReason::CoordinatorMoved);
         } else if group.partition_counts.hash() != *topics_hash && !group.members.is_empty() {

@@ -19,6 +19,14 @@ impl PartitionCounts {
         digest(&self.0)
     }
 
+    /// Leaves out the topics and partitions that `max` lacks.
+    pub(crate) fn within(self, max: Option<PartitionCounts>) -> PartitionCounts {
+        let Some(max) = max else { return self };
+        PartitionCounts(
+            self.0.into_iter().filter_map(|(topic, count)| Some((topic, count.min(*max.0.get(&topic)?)))).collect(),
+        )
+    }
+
     /// Returns a topic that is in only one of the two, or has another number of partitions in the other.
     pub(crate) fn difference(&self, other: &PartitionCounts) -> Option<TopicId> {
         let differs = |(topic, count): (&TopicId, &i32), there: &PartitionCounts| there.0.get(topic) != Some(count);
@@ -96,9 +104,10 @@ pub(super) fn compute(
     assignor: Assignor,
     patterns: &Patterns,
     image: &Image,
+    counts_max: Option<PartitionCounts>,
 ) -> Found {
     let subscriptions = Subscriptions::of(members, patterns, image);
-    let partition_counts = subscriptions.partition_counts(image);
+    let partition_counts = subscriptions.partition_counts(image).within(counts_max);
     let has_racks = members.values().any(|member| member.stored.rack_id.is_some());
     let topics: Topics = partition_counts
         .0

@@ -112,11 +112,12 @@ impl Group {
         if self.end_error.is_some() {
             return Vec::new();
         }
-        let gone = self.update_patterns();
+        let gone = if self.may_grow { self.update_patterns() } else { BTreeMap::new() };
         if self.members.is_empty() {
             return Vec::new();
         }
-        let partition_counts = target::partition_counts(&self.members, &self.patterns, &self.image);
+        let partition_counts =
+            target::partition_counts(&self.members, &self.patterns, &self.image).within(self.counts_max());
         if let Some(topic) = partition_counts.difference(&self.partition_counts) {
             let name = self.image.topic(topic).map(|topic| topic.name.clone()).or_else(|| gone.get(&topic).cloned());
             self.partition_counts = partition_counts;

@@ -46,6 +46,7 @@ impl GroupRuntime {
             if is_due {
                 swept_at = now;
             }
+            runtime.assign_withheld_partitions();
             let (count, _) = runtime.memory.groups.pool().refusals();
             let has_refused = std::mem::replace(&mut refusals, count) < count;
             let mut partitions = runtime.partitions();

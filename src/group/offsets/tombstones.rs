@@ -48,6 +48,10 @@ impl GroupRuntime {
         let mut is_left = false;
         for handle in partition.groups().unwrap_or_default() {
             is_left |= self.write_tombstones(partition, &handle, &mut handle.lock());
+            // A pending tombstone takes five times the memory of its offset.
+            if is_left && self.memory.pending_bytes() > self.memory.offsets.pool().capacity() / 2 {
+                break;
+            }
         }
         is_left
     }

@@ -161,14 +161,28 @@ impl GroupRuntime {
         partition: &Arc<OffsetsPartition>,
         group: &str,
         state: &mut GroupState,
+        changes: StateChanges,
+    ) -> Result<Replicated, GroupError> {
+        self.admit_share_states(state, &changes)?;
+        self.append_admitted_states(partition, group, state, changes)
+    }
+
+    /// Refuses only new states. A leader could never finish its records if it could not write them.
+    pub(super) fn admit_share_states(&self, state: &GroupState, changes: &StateChanges) -> Result<(), GroupError> {
+        let added = changes.iter().filter(|(id, next)| next.is_some() && !state.offsets.shares.all().contains_key(*id));
+        Ok(self.memory.share_states.admit(added.count() * STATE_BYTES, Claim::Addition, &self.image())?)
+    }
+
+    pub(super) fn append_admitted_states(
+        &self,
+        partition: &Arc<OffsetsPartition>,
+        group: &str,
+        state: &mut GroupState,
         mut changes: StateChanges,
     ) -> Result<Replicated, GroupError> {
         if partition.is_gone() {
             return Err(GroupError::NotCoordinator);
         }
-        // Only new states are refused. A leader could never finish its records if it could not write them.
-        let added = changes.iter().filter(|(id, next)| next.is_some() && !state.offsets.shares.all().contains_key(*id));
-        self.memory.share_states.admit(added.count() * STATE_BYTES, Claim::Addition, &self.image())?;
         // A repeated deletion finds nothing to delete, but the first one may not be replicated yet. Wait behind it,
         // with the tombstone of a key that no state has.
         if changes.is_empty() {

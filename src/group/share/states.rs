@@ -105,7 +105,7 @@ impl NextState {
 /// New states by partition. `None` deletes a state.
 pub(crate) type StateChanges = BTreeMap<TopicPartition, Option<NextState>>;
 
-/// Invariant: a topic has a state for each partition that it had when the group first read it.
+/// Invariant: if a topic has any state, its partitions without one start at offset 0.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShareStates {
     states: SmallMap<TopicPartition, PartitionState>,

@@ -43,7 +43,11 @@ impl GroupRuntime {
             for number in (0..).take(count) {
                 state.offsets.shares.reset(TopicPartition::new(id, number), count, start, &mut changes);
             }
-            if let Err(error) = self.append_share_states(partition, &handle.group, &mut state, changes) {
+            // One state is enough, because the other partitions then count as added later.
+            if self.admit_share_states(&state, &changes).is_err() {
+                changes.retain(|id, _| id.partition == 0);
+            }
+            if let Err(error) = self.append_admitted_states(partition, &handle.group, &mut state, changes) {
                 let (group, topic) = (&handle.group, &topic.name);
                 logging::warn!(group, topic, %error, "cannot store a start; share.auto.offset.reset applies");
             }

@@ -88,7 +88,7 @@ async fn a_full_coordinator_refuses_new_groups_and_serves_the_living() {
             count += 1;
             assert!(count < 100, "no group is refused");
         }
-        assert!(matches!(come_and_go(&stage, "new").await, Err(GroupError::Shortage(_))));
+        assert!(matches!(come_and_go(&stage, "999").await, Err(GroupError::Shortage(_))));
         let mut large = sync(&member, 1, &[]);
         large.assignments.insert(member.clone(), vec![0; 100_000].into());
         assert_eq!(stage.groups.sync(large).await, Err(GroupError::NotAvailable));
@@ -104,6 +104,15 @@ async fn a_full_coordinator_refuses_new_groups_and_serves_the_living() {
         drop(beyond_all_limits);
         assert_eq!((come_and_go(&stage, "new").await, stage.fetched(true)), (Ok(1), Ok(Some(2))));
     }
+}
+
+#[tokio::test]
+async fn a_flood_of_invented_names_leaves_room_for_another_application() {
+    let stage = Stage::with(settings(1 << 20)).await;
+    let mut names = (0..10_000).map(|number| format!("job-{number}"));
+    while stage.groups.commit_offsets(offsets(&names.next().unwrap(), 100)).await.is_ok() {}
+    assert_eq!(come_and_go(&stage, "billing").await, Ok(1));
+    assert_eq!(stage.groups.commit_offsets(offsets("billing", 100)).await, Ok(()));
 }
 
 #[tokio::test]
