@@ -14,6 +14,8 @@ pub(crate) const EXPIRED_AT_ONCE: usize = 25;
 
 /// A transactional id counts as active for so long after its last use.
 pub(crate) const ACTIVE_MS: i64 = 15 * 60_000;
+/// The same for an id that was used again. Its producer may commit once a day, and fails for good if the id is gone.
+pub(crate) const REUSED_ACTIVE_MS: i64 = 25 * 3_600_000;
 /// How long a request waits for its state record to be committed.
 pub(crate) const COMMIT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client's request waits for the previous transaction to complete.

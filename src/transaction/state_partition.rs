@@ -7,13 +7,13 @@
 use super::error::TransactionError;
 use super::machine::{self, Decision, Given, Step, Transaction};
 use super::records;
-use super::settings::{BACKOFF, COMMIT_WAIT, EXPIRED_AT_ONCE};
+use super::settings::{BACKOFF, COMMIT_WAIT, EXPIRED_AT_ONCE, REUSED_ACTIVE_MS};
 use super::table::{Entry, ID_BYTES, Table, heap_bytes};
 use super::types::{ConnectionNumber, End, PartitionName, Producer, State};
 use futures::future::BoxFuture;
 use highwater_budget::Shortage;
 use highwater_ids::{Offset, ProducerId};
-use highwater_metadata::coordinator_memory::Claim;
+use highwater_metadata::coordinator_memory::{Claim, has_few_alike};
 use highwater_records::validate::ValidBatches;
 use highwater_telemetry::limits;
 use parking_lot::Mutex;
@@ -263,15 +263,29 @@ impl StatePartition {
                 return Ok(());
             }
             let now_ms = self.environment.now_ms();
-            let oldest = table.finished().find(|(id, _)| ***id != *wanted);
-            let inactive = oldest.filter(|(_, entry)| entry.transaction.is_expired(now_ms, self.bounds.active_ms));
+            let is_idle = |entry: &Entry, ms| entry.transaction.is_expired(now_ms, ms);
+            let inactive = table
+                .finished()
+                .take_while(|(_, entry)| is_idle(entry, self.bounds.active_ms))
+                .find(|(id, entry)| ***id != *wanted && (!entry.is_reused() || is_idle(entry, REUSED_ACTIVE_MS)));
             let Some(id) = inactive.map(|(id, _)| id.clone()) else { break };
             self.apply(table, self.append(&[(&id, None)])?, &id, None);
             limits::TRANSACTIONAL_IDS.note_refusal(format_args!(
                 "the idle transactional id {id:?} expires early, because the node's memory for such ids is used up"
             ));
         }
-        Err(self.environment.refuse().into())
+        let has_precedence = match claim {
+            Claim::New => {
+                self.environment.has_room(bytes, Claim::NewName)
+                    && has_few_alike(wanted, table.all().map(|(id, _)| &**id))
+            }
+            // Transactions that are half built would otherwise wait for each other until they time out.
+            Claim::Growth => {
+                table.unfinished().min_by_key(|(_, entry)| entry.opened_ms).is_some_and(|(id, _)| **id == *wanted)
+            }
+            _ => false,
+        };
+        if has_precedence { Ok(()) } else { Err(self.environment.refuse().into()) }
     }
 
     fn apply(&self, table: &mut Table, offset: Offset, id: &str, transaction: Option<Transaction>) {

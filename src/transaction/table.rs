@@ -1,7 +1,7 @@
 //! The newest record of each transactional id in one partition of `__transaction_state`.
 
 use super::machine::Transaction;
-use super::types::ConnectionNumber;
+use super::types::{ConnectionNumber, State};
 use highwater_ids::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +21,15 @@ pub(crate) struct Entry {
     pub connection: ConnectionNumber,
     /// When the latest transaction began, on this coordinator's monotonic clock.
     pub opened_ms: i64,
+    /// This coordinator saw the id begin a transaction after an earlier one.
+    has_reopened: bool,
+}
+
+impl Entry {
+    /// Tells whether the id is known to have served more than one transaction or producer.
+    pub(crate) fn is_reused(&self) -> bool {
+        self.has_reopened || self.transaction.producer.epoch.0 > 1
+    }
 }
 
 #[derive(Default)]
@@ -41,7 +50,8 @@ pub(crate) struct Table {
 impl Table {
     /// Builds the table from the newest record of each id, in any order.
     pub(crate) fn of(records: impl IntoIterator<Item = (Arc<str>, (Offset, Transaction))>, end: Offset) -> Table {
-        let entry = |(offset, transaction)| Entry { transaction, offset, connection: 0, opened_ms: 0 };
+        let entry =
+            |(offset, transaction)| Entry { transaction, offset, connection: 0, opened_ms: 0, has_reopened: false };
         let entries: BTreeMap<_, _> = records.into_iter().map(|(id, record)| (id, entry(record))).collect();
         let select =
             |wanted: bool| entries.iter().filter(move |(_, entry)| entry.transaction.state.is_unfinished() == wanted);
@@ -69,6 +79,10 @@ impl Table {
         self.bytes += bytes_of(id, &transaction);
         self.heap_bytes += heap_bytes(id, &transaction);
         let opened_ms = old.as_ref().map_or(0, |(_, entry)| entry.opened_ms);
+        let has_reopened = old.as_ref().is_some_and(|(_, entry)| {
+            entry.has_reopened
+                || entry.transaction.state == State::CompleteCommit && transaction.state == State::Ongoing
+        });
         let (id, connection) = match old {
             Some((id, entry)) if entry.transaction.producer == transaction.producer => (id, entry.connection),
             Some((id, _)) => (id, 0),
@@ -79,7 +93,7 @@ impl Table {
         } else {
             self.finished.insert(offset, id.clone());
         }
-        self.entries.insert(id, Entry { transaction, offset, connection, opened_ms });
+        self.entries.insert(id, Entry { transaction, offset, connection, opened_ms, has_reopened });
     }
 
     pub(crate) fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {

@@ -110,7 +110,8 @@ impl Environment for Mutex<Outside> {
 
     fn has_room(&self, bytes: usize, claim: Claim) -> bool {
         let outside = self.lock();
-        claim != Claim::New || outside.heap_bytes_max.is_none_or(|max| outside.heap_bytes + bytes <= max)
+        !matches!(claim, Claim::New | Claim::NewName)
+            || outside.heap_bytes_max.is_none_or(|max| outside.heap_bytes + bytes <= max)
     }
 
     fn refuse(&self) -> Shortage {
