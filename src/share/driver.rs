@@ -63,6 +63,7 @@ pub(crate) struct Driver {
     pub disk_reads: Arc<Semaphore>,
     /// The reads for windows that run or wait for memory. A batch may be larger than the read has leased.
     pub window_reads: Semaphore,
+    pub turns: memory::Turns,
     pub log_limit: LogLimit,
     /// Warnings of lost records have their own limit, so that those of retries cannot crowd them out.
     pub loss_log_limit: LogLimit,
@@ -267,6 +268,11 @@ impl Driver {
                     state.read_ahead.clear();
                 }
                 let is_needed = match memory::spare_bytes(pool(Share::Queues)) {
+                    _ if state.phase == Phase::Serving
+                        && self.turns.must_wait((&share.group, share.source.id), now) =>
+                    {
+                        false
+                    }
                     0 => idle <= UNLOAD_IDLE_SHORT || !state.waiters.is_empty(),
                     _ => idle <= UNLOAD_IDLE || unfinished.deferred > 0,
                 };

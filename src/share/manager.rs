@@ -4,7 +4,7 @@
 use super::dead_letters::writer::DeadLetterWriter;
 use super::driver::{DISK_READS_MAX, Driver};
 use super::error::{SessionError, ShareError};
-use super::memory::{PARTITION_BYTES, admit_partition};
+use super::memory::{PARTITION_BYTES, Turns};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
 use super::redrive::Redriver;
 use super::schedule::schedules::Schedules;
@@ -19,6 +19,7 @@ use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::quorum::Quorum;
+use highwater_platform::clock;
 use highwater_platform::log_limit::LogLimit;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::partition::Partition;
@@ -71,6 +72,7 @@ impl Shares {
             dead_letters,
             redriver,
             disk_reads,
+            turns: Turns::default(),
             window_reads: Semaphore::new(DISK_READS_MAX),
             log_limit,
             loss_log_limit,
@@ -171,7 +173,7 @@ impl Shares {
         let memory = if former.is_some() {
             pool(Share::Queues).charge(PARTITION_BYTES)
         } else {
-            admit_partition(pool(Share::Queues))?
+            self.0.driver.turns.admit(pool(Share::Queues), (group, id), clock::now())?
         };
         let share = Arc::new(SharePartition::new(group.clone(), source, leader_epoch, tenure, rules, usage, memory));
         loaded.entry(group.clone()).or_default().insert(id, share.clone());

@@ -4,12 +4,16 @@
 //! |---|---|
 //! | a quarter | schedules move their indexes to the log early |
 //! | half | idle share partitions are unloaded; those with many waiting records take no new ones |
-//! | seven eighths | further share partitions are refused; the members of the others can still open sessions |
+//! | seven eighths | share partitions take turns in memory; members can still open sessions |
 //! | all | new sessions are refused |
 
 use super::types::Rules;
 use highwater_budget::{Lease, Pool, Shortage};
+use highwater_ids::TopicPartition;
+use parking_lot::Mutex;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// A share partition without records: its state, its task and the first nodes of its trees.
 pub(crate) const PARTITION_BYTES: usize = 8 << 10;
@@ -19,14 +23,35 @@ pub(crate) const RUN_BYTES: usize = 192;
 pub(crate) const KEY_BYTES: usize = 64;
 /// Each share partition may have this many waiting records, and as many locks, however many the others have.
 const RECORDS_GRANTED: i64 = 100;
+const TURN: Duration = Duration::from_secs(3);
 
 /// Returns the bytes that further unfinished records may take.
 pub(crate) fn spare_bytes(pool: &Pool) -> usize {
     (pool.limit() / 2).saturating_sub(pool.used())
 }
 
-pub(crate) fn admit_partition(pool: &Arc<Pool>) -> Result<Lease, Shortage> {
-    if pool.available() < pool.limit() / 8 { Err(pool.refuse()) } else { pool.admit(PARTITION_BYTES) }
+/// Lets share partitions take turns while not all of them fit, as after a failover. In each turn, a half of them that
+/// changes at random stays out of memory.
+#[derive(Default)]
+pub(crate) struct Turns {
+    /// The first and the last time at which a share partition did not fit.
+    refused_at: Mutex<Option<(Instant, Instant)>>,
+}
+
+impl Turns {
+    pub(crate) fn admit(&self, pool: &Arc<Pool>, key: (&str, TopicPartition), now: Instant) -> Result<Lease, Shortage> {
+        if pool.available() < pool.limit() / 8 {
+            self.refused_at.lock().get_or_insert((now, now)).1 = now;
+            return Err(pool.refuse());
+        }
+        if self.must_wait(key, now) { Err(pool.refuse()) } else { pool.admit(PARTITION_BYTES) }
+    }
+
+    pub(crate) fn must_wait(&self, key: (&str, TopicPartition), now: Instant) -> bool {
+        let Some((first, _)) = self.refused_at.lock().filter(|(_, last)| now < *last + TURN) else { return false };
+        let turn = now.saturating_duration_since(first).as_secs() / TURN.as_secs();
+        BuildHasherDefault::<DefaultHasher>::new().hash_one((key, turn)).is_multiple_of(2)
+    }
 }
 
 pub(crate) fn must_schedules_yield(pool: &Pool) -> bool {

@@ -66,7 +66,7 @@ fn error_code_of(stream: &mut TcpStream, produce: &[u8]) -> std::io::Result<i16>
     Ok(response::<ProduceResponse>(stream, 9)?.responses[0].partition_responses[0].error_code)
 }
 
-fn peak_mib(cluster: &Cluster) -> u64 {
+pub(super) fn peak_mib(cluster: &Cluster) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", cluster.pid(1).unwrap())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() >> 10

@@ -3,5 +3,6 @@
 mod crowds;
 mod features;
 mod groups;
+mod growth;
 mod logs;
 mod metadata;
