@@ -32,6 +32,8 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// Pause after a failed accept. Most likely no file descriptor is free, and other connections must close first.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A new connection does not count as idle for this long, because its handshake and its login wait behind many others.
+const LOGIN_GRACE: Duration = Duration::from_secs(4);
 /// The largest request on the replica listener, where all requests are small.
 const REPLICA_REQUEST_BYTES_MAX: usize = 16 << 20;
 /// The memory of a connection with a small request, without and with TLS.
@@ -188,6 +190,9 @@ impl Acceptor {
             traffic: ConnectionTraffic::new(peer.ip(), !self.is_replica),
         };
         let activity = admission.as_ref().map(|(_, place)| place.activity.clone()).unwrap_or_default();
+        if self.handshake.is_secured() {
+            activity.set_idle_since(Some(clock::now() + LOGIN_GRACE));
+        }
         let accepted = Accepted { limits: self.frames, own_bytes: self.connection_bytes(), activity: activity.clone() };
         context.traffic.set_memory(accepted.own_bytes);
         let (handshake, open, stop) = (self.handshake.clone(), self.counted.accept(), self.stop.clone());

@@ -13,10 +13,22 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+/// Connections that may wait to be accepted. The kernel ignores further ones, and their clients wait for seconds.
+const BACKLOG: i32 = 1_024;
+
 /// Binds `address` ("host:port").
 #[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub async fn listen(address: &str) -> io::Result<TcpListener> {
-    TcpListener::bind(address).await
+    let listener = TcpListener::bind(address).await?;
+    lengthen_backlog(&listener);
+    Ok(listener)
+}
+
+fn lengthen_backlog(listener: &TcpListener) {
+    #[cfg(feature = "simulation")]
+    let TcpListener::Real(listener) = listener else { return };
+    // A kernel that refuses this keeps tokio's 128.
+    let _ = socket2::SockRef::from(listener).listen(BACKLOG);
 }
 
 /// Returns the name of this machine or container.

@@ -1,10 +1,9 @@
 //! Bounds the unfinished handshakes of one port.
 //!
-//! When the port is full, the address with the most handshakes loses its oldest. Refusing the newest instead would let
-//! one host lock all others out with silent connections.
+//! When the port is full, the addresses with the most handshakes lose the one of middle age. If they lost the newest,
+//! silent connections would lock others out. If they lost the oldest, none would finish in a storm of reconnects.
 
 use parking_lot::Mutex;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use tokio::sync::oneshot;
@@ -51,9 +50,12 @@ impl PendingHandshakes {
 
 impl Table {
     fn revoke_one(&mut self) {
-        let addresses = self.by_address.iter();
-        let oldest = addresses.filter_map(|(address, all)| Some((all.len(), Reverse(*all.keys().next()?), *address)));
-        if let Some((_, Reverse(number), address)) = oldest.max() {
+        let most = self.by_address.values().map(BTreeMap::len).max();
+        let largest = self.by_address.iter().filter(|(_, all)| Some(all.len()) == most);
+        let mut candidates =
+            Vec::from_iter(largest.flat_map(|(address, all)| all.keys().map(|number| (*number, *address))));
+        candidates.sort_unstable();
+        if let Some(&(number, address)) = candidates.get(candidates.len().saturating_sub(1) / 2) {
             self.remove(address, number);
         }
     }
@@ -78,6 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_storm_from_many_addresses_lets_the_first_handshakes_finish() {
+        let pending = PendingHandshakes::default();
+        let mut permits = Vec::from_iter((0..100).map(|host| pending.admit(IpAddr::from([127, 0, 0, host]), 4)));
+        let open = Err(oneshot::error::TryRecvError::Empty);
+        assert_eq!(Vec::from_iter((0..100).filter(|at| permits[*at].revoked.try_recv() == open)), [0, 1, 98, 99]);
+    }
+
+    #[test]
     fn a_flood_from_one_address_displaces_only_its_own_handshakes() {
         let pending = PendingHandshakes::default();
         let hosts = [1].into_iter().chain([2; HANDSHAKES_MAX]).chain([3]);
@@ -85,7 +95,7 @@ mod tests {
             hosts.map(|host| pending.admit(IpAddr::from([127, 0, 0, host]), HANDSHAKES_MAX)).collect();
         let closed = Err(oneshot::error::TryRecvError::Closed);
         let revoked: Vec<_> = (0..permits.len()).filter(|at| permits[*at].revoked.try_recv() == closed).collect();
-        assert_eq!(revoked, [1, 2]);
+        assert_eq!(revoked, [512, 513]);
         drop(permits);
         let table = pending.table.lock();
         assert_eq!((table.count, table.by_address.len()), (0, 0));
