@@ -5,7 +5,7 @@
 //! its start, and a truncation rebuilds the state (replication.md, rule 18).
 
 use self::producer::{Producer, SentBatch, has_sequence};
-use self::table::{ENTRY_BYTES, ProducerTable};
+use self::table::ProducerTable;
 use super::transactions::aborted::AbortedIndex;
 use super::transactions::types::{AbortedTransaction, TransactionMarker};
 use super::transactions::unstable::{Ended, Unstable};
@@ -76,7 +76,7 @@ impl Producers {
                 // Markers, committed offsets and transfers finish work that was admitted elsewhere.
                 if has_sequence(header) && !header.producer_id.is_of_transfer() {
                     // The commit charges the entry, under the same lock.
-                    drop(self.producers.pool().admit(ENTRY_BYTES)?);
+                    self.producers.admit(header.producer_id)?;
                 }
                 Producer::new(header.producer_epoch, now_ms)
             }

@@ -3,7 +3,7 @@
 //! The table is a tree, because a hash table would double at once and keep its memory after an expiry.
 
 use super::producer::{BATCHES_REMEMBERED, Producer, SentBatch};
-use highwater_budget::{Lease, Pool, Share, pool};
+use highwater_budget::{Lease, Pool, Share, Shortage, pool};
 use highwater_ids::*;
 use highwater_records::batch::sequence_after;
 use std::collections::BTreeMap;
@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 /// The memory of an entry with its id. Rising ids leave the tree's nodes half full.
 pub(super) const ENTRY_BYTES: usize = 2 * size_of::<(ProducerId, Entry)>();
+/// In the last eighth of the share, a log takes a producer only if it has fewer than this many with lower ids.
+const OLDER_PRODUCERS_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct ProducerTable {
@@ -49,6 +51,16 @@ impl ProducerTable {
 
     pub(super) fn pool(&self) -> &Arc<Pool> {
         self.lease.pool()
+    }
+
+    /// Checks that the node has memory for one more producer. Ids rise with time, so a flood of new producers is refused
+    /// before older producers and those of other partitions are.
+    pub(super) fn admit(&self, id: ProducerId) -> Result<(), Shortage> {
+        let pool = self.pool();
+        if pool.available() < pool.limit() / 8 && self.entries.range(..id).nth(OLDER_PRODUCERS_MAX - 1).is_some() {
+            return Err(pool.refuse());
+        }
+        pool.admit(ENTRY_BYTES).map(drop)
     }
 
     pub(super) fn len(&self) -> usize {

@@ -1,3 +1,4 @@
+use super::table::ENTRY_BYTES;
 use super::*;
 use crate::testing::Batch;
 use highwater_budget::{Pool, Share};
@@ -124,6 +125,19 @@ fn the_bound_forgets_the_producers_idle_for_longest() {
 
 fn header_of(batch: Batch) -> BatchHeader {
     BatchHeader::parse(&batch.bytes()).unwrap()
+}
+
+#[test]
+fn a_flood_of_producers_leaves_room_for_older_ones_and_for_other_partitions() {
+    let pool = Pool::new(Share::Producers, 1_000 * ENTRY_BYTES);
+    let (mut flooded, quiet) = (ProducerTable::new(&pool), ProducerTable::new(&pool));
+    for id in (10..2_000).map(ProducerId) {
+        if flooded.admit(id).is_ok() {
+            flooded.insert(id, Producer::new(ProducerEpoch(0), 0));
+        }
+    }
+    assert!(flooded.admit(ProducerId(2_000)).is_err());
+    assert_eq!((flooded.admit(ProducerId(9)), quiet.admit(ProducerId(2_000))), (Ok(()), Ok(())));
 }
 
 #[test]
