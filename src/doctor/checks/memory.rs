@@ -40,7 +40,10 @@ pub(crate) fn memory(facts: &Facts) -> Vec<Finding> {
 fn of_share(memory: &MemoryFacts, share: &MemoryShare) -> Option<Finding> {
     let is_full = share.used_bytes > share.limit_bytes / 100 * FULL_PERCENT;
     let (severity, consequence) = match share.is_table {
-        true if share.has_refused => (Warning, "It has refused new ones in the last minute. Those that exist go on."),
+        true if share.has_refused => (
+            Warning,
+            "It has refused new ones in the last minute. The rest is kept for failovers and for those that exist, which go on.",
+        ),
         true if is_full => (Note, "At the limit it drops those that it can spare, and then refuses new ones."),
         false if share.has_refused => (Note, "It has refused work or closed stalled connections in the last minute."),
         false if share.waiting > 0 => (Note, "Work waits in turn for that memory, so it is slower."),
@@ -58,7 +61,7 @@ fn culprit(memory: &MemoryFacts, share: &MemoryShare) -> Option<String> {
     let name = |client: &ClientMemory| format!("Look at the client {:?} at {}:", client.client_id, client.host);
     match Share::ALL.into_iter().find(|known| known.name() == share.name)? {
         Share::Connections | Share::Requests | Share::Handlers | Share::Responses => {
-            let client = memory.largest_clients.first()?;
+            let client = memory.largest_clients.first().filter(|client| client.bytes >= 1 << 20)?;
             Some(format!(
                 "{} it holds {} in {}.",
                 name(client),
