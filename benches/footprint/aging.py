@@ -103,6 +103,10 @@ def measure(cluster: Cluster, label: str) -> dict[str, list[int]]:
         "heap": [node.memory_bytes("RssAnon") for node in cluster.nodes],
         "disk": [disk_bytes(node.directory / "data") for node in cluster.nodes],
     }
+    journals = [node.directory.glob("data/partitions/.journal-?") for node in cluster.nodes]
+    sizes["disk without the journal"] = [
+        whole - sum(file.stat().st_size for file in files) for whole, files in zip(sizes["disk"], journals)
+    ]
     print(f"{label}: " + ", ".join(f"{name} {[round(n / 1e6, 1) for n in each]} MB" for name, each in sizes.items()))
     return sizes
 
