@@ -15,6 +15,8 @@ use tokio::sync::Notify;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// A thread then goes on beyond the limit, because the holders of the memory may be waiting for a thread.
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(30);
+const DRAIN_WAIT_MAX: Duration = Duration::from_secs(1);
+const DRAIN_PAUSE: Duration = Duration::from_millis(10);
 
 /// The memory of one share. Its limit changes while the node runs.
 ///
@@ -117,6 +119,14 @@ impl Pool {
             threads::wait_for(runtime.spawn(async move { pool.lease(bytes).await }), BLOCKING_WAIT_MAX)
         };
         self.try_lease(bytes).or_else(wait).unwrap_or_else(|| self.charge(bytes))
+    }
+
+    /// Waits a while if the pool is above its capacity. This is for work that learns its size only once it is done.
+    pub async fn let_drain(&self) {
+        let deadline = clock::now() + DRAIN_WAIT_MAX;
+        while self.used() > self.capacity() && clock::now() < deadline {
+            tokio::time::sleep(DRAIN_PAUSE).await;
+        }
     }
 
     /// Counts and logs a refusal that the caller has decided on.

@@ -2,7 +2,7 @@
 
 use super::coordinator::Coordinator;
 use super::handle::GroupHandle;
-use highwater_budget::PortionLease;
+use highwater_budget::{PortionLease, Share, pool};
 use std::sync::Arc;
 
 /// Smaller responses are built at once.
@@ -11,7 +11,13 @@ const UNCOUNTED_BYTES: usize = 64 << 10;
 impl Coordinator {
     /// Waits for the memory in which a response is built. The largest responses are built one at a time.
     pub async fn lease_response(&self, bytes: usize) -> Option<PortionLease> {
-        if bytes <= UNCOUNTED_BYTES { None } else { Some(self.runtime.memory.responses.lease(bytes).await) }
+        if bytes <= UNCOUNTED_BYTES {
+            return None;
+        }
+        let lease = self.runtime.memory.responses.lease(bytes).await;
+        // Responses are built faster than clients read them.
+        pool(Share::Handlers).let_drain().await;
+        Some(lease)
     }
 
     /// Waits for the memory of a response that lists all groups.

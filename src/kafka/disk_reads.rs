@@ -87,6 +87,10 @@ impl DiskReads {
             for _ in (0..SLACK_LOOKS_MAX).take_while(|_| memory.as_deref().is_some_and(|pool| !has_slack(pool))) {
                 tokio::time::sleep(SLACK_PAUSE).await;
             }
+            if memory.as_deref().is_some_and(|pool| !has_slack(pool)) {
+                let _gone = tell.send(());
+                return;
+            }
             let reading = threads::spawn_blocking(move || {
                 let outcome = read();
                 // The thread holds the turn, because the fetcher may have given up meanwhile.
@@ -111,7 +115,7 @@ impl DiskReads {
 /// The reason why a read has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoResult {
-    /// Nobody took the result within `RESULT_KEPT`.
+    /// Nobody took the result within `RESULT_KEPT`, or there was no memory for it. The fetcher may ask again.
     Expired,
     /// The node is stopping.
     Stopping,

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) const COVERED_BYTES: usize = 4 << 10;
 /// How long records stay in memory for a client that does not take them, while others wait for that memory.
 pub(crate) const TURN: Duration = Duration::from_millis(100);
-/// After a response with at most this many bytes of records, a consumer does not queue behind those that fetch more.
+/// A client that sends or fetches at most this many bytes of records does not queue behind those with more.
 pub(crate) const LITTLE_BYTES_MAX: usize = 32 << 10;
 /// How often a fetch without records looks whether other requests wait for its memory.
 pub(crate) const PARKED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,7 +78,9 @@ impl Pools {
     pub(crate) async fn listing_turn(&self, api_key: i16) -> Option<OwnedSemaphorePermit> {
         let new = || Arc::new(Semaphore::new(self.handlers.capacity().div_ceil(LISTING_BYTES)));
         let turns = self.listing_turns.lock().entry(api_key).or_insert_with(new).clone();
-        turns.acquire_owned().await.ok()
+        let turn = turns.acquire_owned().await.ok();
+        self.handlers.let_drain().await;
+        turn
     }
 
     /// Leases memory for records. A caller that `has_priority` passes the queue while the pool has slack.

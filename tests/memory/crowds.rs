@@ -124,6 +124,14 @@ fn batches_that_grow_much_take_turns_or_are_refused() {
 }
 
 #[test]
+fn a_small_node_refuses_a_batch_that_its_readers_could_not_afford() {
+    let cluster = Cluster::start("large-batches", 1, &[SMALL]);
+    cluster.create_topic("t", 1, 1, &["max.message.bytes=16000000"]);
+    let send = |bytes| error_code_of(&mut connect(&cluster), &produce(0, &batch(Compression::None, &vec![0; bytes])));
+    assert_eq!([5 << 20, 6 << 20].map(|bytes| send(bytes).unwrap()), [0, MESSAGE_TOO_LARGE]);
+}
+
+#[test]
 fn a_client_that_leaks_connections_takes_neither_the_last_descriptors_nor_the_places_of_others() {
     let cluster = Cluster::reserve("leaked-connections", 1);
     let start = r#"ulimit -n 400 && exec "$0" dev --nodes 1 --port "$1" --dir "$2" --detach"#;

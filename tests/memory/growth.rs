@@ -50,7 +50,9 @@ fn groups_get_the_partitions_of_a_new_topic_as_memory_allows() {
     let mut served = Vec::new();
     wait_for("the memory for groups is used up", DEADLINE, || {
         served.extend(waiting.extract_if(.., beat));
-        (metrics::sum(&cluster, &[1], "highwater_memory_refusals_total")? > 0.0 || waiting.is_empty()).then_some(())
+        (metrics::sum(&cluster, &[1], r#"highwater_memory_refusals_total{share="groups"}"#)? > 0.0
+            || waiting.is_empty())
+        .then_some(())
     });
     assert!(!waiting.is_empty(), "200,000 assigned partitions do not fit");
     wait_for("the others get their partitions once there is room", DEADLINE, || {

@@ -7,7 +7,7 @@
 //! A request that waits stays in the socket, so TCP slows its client. A whole frame is leased at once, because
 //! connections with half a frame each would wait for each other.
 
-use crate::memory::{COVERED_BYTES, Pools, has_slack, is_short, piece_bytes_max};
+use crate::memory::{COVERED_BYTES, LITTLE_BYTES_MAX, Pools, has_slack, is_short, piece_bytes_max};
 use crate::outcome::CloseReason;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -27,6 +27,8 @@ const ELEMENT_BYTES: usize = 256;
 const FETCH_ELEMENT_BYTES: usize = 640;
 /// About the fewest bytes that clients send for one element.
 const SENT_ELEMENT_BYTES: usize = 24;
+/// A request up to this size consists mostly of names.
+const NAMES_BYTES: usize = 350;
 /// How often a request that is not complete looks whether it must give way.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While others wait for its memory, a frame must arrive at a pace that completes it in this time.
@@ -71,7 +73,7 @@ impl<R: AsyncRead + Unpin> Intake<R> {
         let passes = match head.api_key {
             _ if self.pools.is_of_brokers => true,
             // A connection has only one produce before its appends.
-            PRODUCE => head.is_whole,
+            PRODUCE => head.is_whole || head.length <= LITTLE_BYTES_MAX && has_slack(pool),
             // Many fetches are parked at a time, so they must not take the slack of other requests.
             FETCH | SHARE_FETCH => guess <= COVERED_BYTES,
             key => head.is_whole && (has_slack(pool) || guess <= COVERED_BYTES && keeps_client_alive(key)),
@@ -198,7 +200,7 @@ impl<R: AsyncRead + Unpin> Intake<R> {
             return Err(CloseReason::TooManyElements(elements));
         }
         let mut lease = guessed.unwrap_or_else(|| pool.charge(0));
-        if bytes > 4 * guessed_bytes(head) && !has_slack(pool) {
+        if bytes > 4 * guessed_bytes(head) && head.length > NAMES_BYTES && !has_slack(pool) {
             return Err(pool.refuse().into());
         }
         lease.resize(bytes);
@@ -215,6 +217,12 @@ fn guessed_bytes(head: FrameHead) -> usize {
     match head.api_key {
         // These are large because of a few blobs.
         PRODUCE | JOIN_GROUP | SYNC_GROUP | PUSH_TELEMETRY => head.length,
+        // These list partitions as plain numbers.
+        OFFSET_FETCH | DESCRIBE_PRODUCERS | DESCRIBE_LOG_DIRS | ADD_PARTITIONS_TO_TXN | CONSUMER_GROUP_HEARTBEAT
+            if head.length > NAMES_BYTES =>
+        {
+            head.length + (head.length / 4).min(guard::REQUEST_ELEMENTS_MAX) * ELEMENT_BYTES
+        }
         key => head.length + (head.length / SENT_ELEMENT_BYTES).min(guard::REQUEST_ELEMENTS_MAX) * element_bytes(key),
     }
 }

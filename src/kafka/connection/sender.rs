@@ -18,6 +18,8 @@ use tokio::time::{Instant, sleep_until};
 const SLICES_MAX: usize = 64;
 /// How long a client may read nothing, while others wait for memory that its responses cannot give back.
 const UNREAD_IN_SHORTAGE_MAX: Duration = Duration::from_secs(2);
+/// A batch gets one turn for so many of its bytes.
+const BYTES_PER_TURN: usize = 256 << 10;
 /// How often a connection that holds no memory looks at its deadline.
 const CALM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -37,6 +39,7 @@ pub(super) struct Sender<W> {
     unread_max: Duration,
     progressed_at: Instant,
     check_at: Instant,
+    turn_began_at: Instant,
 }
 
 impl<W: AsyncWrite + Unpin> Sender<W> {
@@ -53,6 +56,7 @@ impl<W: AsyncWrite + Unpin> Sender<W> {
             unread_max,
             progressed_at,
             check_at,
+            turn_began_at: now,
         }
     }
 
@@ -89,7 +93,13 @@ impl<W: AsyncWrite + Unpin> Sender<W> {
     }
 
     fn begin_turn(&mut self, now: Instant) {
-        (self.progressed_at, self.check_at) = (now, now + TURN);
+        (self.turn_began_at, self.progressed_at, self.check_at) = (now, now, now + TURN);
+    }
+
+    /// A batch can only be read again as a whole, so a large one has a longer turn while its client takes it.
+    fn is_turn_over(&self, now: Instant) -> bool {
+        let turn = TURN * (self.outbox.largest_batch_bytes() / BYTES_PER_TURN) as u32;
+        now - self.turn_began_at >= turn || now - self.progressed_at >= turn / 4
     }
 
     /// Writes the front of the outbox with one vectored write, or else flushes, or else reads dropped records again.
@@ -122,7 +132,7 @@ impl<W: AsyncWrite + Unpin> Sender<W> {
         if unread >= self.unread_max {
             return Err(CloseReason::NotReading(self.unread_max));
         }
-        if is_client && is_short(&self.pools.responses) {
+        if is_client && is_short(&self.pools.responses) && self.is_turn_over(now) {
             self.outbox.drop_records(&self.pools);
         }
         if is_client && self.reloading.is_none() {

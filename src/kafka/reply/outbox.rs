@@ -5,6 +5,7 @@ use super::response::Reply;
 use crate::memory::{COVERED_BYTES, Pools, is_short};
 use bytes::{Buf, Bytes};
 use highwater_budget::{Lease, Pool};
+use highwater_records::batch::batches;
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -101,6 +102,16 @@ impl Outbox {
                 (reply.sources, reply.records_lease) = (Vec::new(), None);
             }
         }
+    }
+
+    /// Returns the size of the largest batch that could be dropped.
+    pub(crate) fn largest_batch_bytes(&self) -> usize {
+        let sources = self.replies.iter().flat_map(|reply| &reply.sources);
+        sources
+            .flat_map(|source| batches(&source.batches).map_while(Result::ok))
+            .map(|batch| batch.size)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Gives back the memory of all records that can be read again.

@@ -12,7 +12,7 @@ use super::round::{FetchRound, FetchRules};
 use super::session::{DiskReadOutcome, Session};
 use crate::context::RequestContext;
 use crate::disk_reads::NoResult;
-use crate::memory::{LITTLE_BYTES_MAX, PARKED_CHECK_INTERVAL, TURN, is_short, shortage};
+use crate::memory::{LITTLE_BYTES_MAX, PARKED_CHECK_INTERVAL, TURN, has_slack, is_short, shortage};
 use highwater_budget::Lease;
 use highwater_platform::clock;
 use highwater_replica::watcher::Watcher;
@@ -46,8 +46,8 @@ impl Gathering<'_> {
     pub(crate) async fn run(&self, session: &mut Session, waited: &mut Duration) -> (FetchRound, Lease) {
         let (services, rules) = (&self.context.services, self.rules);
         let (pools, has_fetched_little) = (self.context.pools(), &self.context.throttle.has_fetched_little);
-        let mut held = pools.lease_records(rules.max_bytes, has_fetched_little.load(Relaxed)).await;
         let mut round = FetchRound::new(rules);
+        let mut held = self.lease(&mut round).await;
         let mut reading = Reading::new(self.context, self.fetcher, rules.read_committed, self.rack.as_deref());
         if self.is_session_kept && session.watcher.is_none() {
             self.subscribe(session);
@@ -85,9 +85,7 @@ impl Gathering<'_> {
                 (Wakeup::Loaded(loaded), _) => reading.take_loaded(&mut round, session, loaded),
                 (Wakeup::Marked, _) | (Wakeup::TimeUp, Wait::Linger { .. }) => {
                     if round.bytes() == 0 {
-                        // A download waits only briefly for its fetch.
-                        let has_priority = has_fetched_little.load(Relaxed) || round.waits_for_bucket();
-                        held = pools.lease_records(rules.max_bytes, has_priority).await;
+                        held = self.lease(&mut round).await;
                     } else if pools.is_of_brokers || !is_short(&pools.responses) {
                         held.resize(rules.max_bytes.max(round.bytes()));
                     } else {
@@ -111,8 +109,21 @@ impl Gathering<'_> {
             }
             *waited += paused_at.elapsed();
         }
-        has_fetched_little.store(round.bytes() <= LITTLE_BYTES_MAX, Relaxed);
+        has_fetched_little.store(round.bytes() <= LITTLE_BYTES_MAX && !round.is_cut_short(), Relaxed);
         (round, held)
+    }
+
+    /// Leases the memory for the next read of a round without records.
+    async fn lease(&self, round: &mut FetchRound) -> Lease {
+        let (pools, has_fetched_little) =
+            (self.context.pools(), self.context.throttle.has_fetched_little.load(Relaxed));
+        // A few large batches can take all slack for seconds. A consumer that keeps up does not wait for them.
+        if has_fetched_little && !pools.is_of_brokers && !has_slack(&pools.responses) && !round.waits_for_bucket() {
+            round.restrict(LITTLE_BYTES_MAX);
+            return pools.responses.charge(LITTLE_BYTES_MAX);
+        }
+        // A download waits only briefly for its fetch.
+        pools.lease_records(self.rules.max_bytes, has_fetched_little || round.waits_for_bucket()).await
     }
 
     async fn wait(&self, wait: Wait, session: &mut Session, round: &FetchRound) -> Wakeup {

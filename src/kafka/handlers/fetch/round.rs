@@ -56,11 +56,24 @@ pub(crate) struct FetchRound {
     rules: FetchRules,
     results: HashMap<u32, (Outcome, Limit)>,
     bytes: usize,
+    /// Whether a first batch may exceed the limit.
+    may_exceed: bool,
 }
 
 impl FetchRound {
     pub(crate) fn new(rules: FetchRules) -> FetchRound {
-        FetchRound { rules, results: HashMap::new(), bytes: 0 }
+        FetchRound { rules, results: HashMap::new(), bytes: 0, may_exceed: true }
+    }
+
+    /// Lowers the limit of further reads, and applies it to a first batch too.
+    pub(crate) fn restrict(&mut self, bytes: usize) {
+        (self.rules.max_bytes, self.may_exceed) = (self.rules.max_bytes.min(bytes), false);
+    }
+
+    /// Whether [`FetchRound::restrict`] may have kept records from the fetcher.
+    pub(crate) fn is_cut_short(&self) -> bool {
+        let has_more = |outcome: &Outcome| outcome.as_ref().is_ok_and(|one| one.chunk.rest != Remaining::Nothing);
+        !self.may_exceed && self.results.values().any(|(outcome, _)| has_more(outcome))
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -139,7 +152,7 @@ impl FetchRound {
         let room = self.rules.max_bytes.saturating_sub(self.bytes - own);
         let is_before = |other: u32| session.place(other) < session.place(token);
         let is_first = !self.results.iter().any(|(other, (outcome, _))| size(outcome) > 0 && is_before(*other));
-        Some(Limit { max_bytes: room.min(entry.position.max_bytes), at_least_one: is_first })
+        Some(Limit { max_bytes: room.min(entry.position.max_bytes), at_least_one: is_first && self.may_exceed })
     }
 
     /// Whether records of this partition must come from the disk.
@@ -157,7 +170,7 @@ impl FetchRound {
     /// Returns how much a read of this partition may give now.
     fn limit(&self, entry: &Entry) -> Limit {
         let room = self.rules.max_bytes.saturating_sub(self.bytes);
-        Limit { max_bytes: room.min(entry.position.max_bytes), at_least_one: self.bytes == 0 }
+        Limit { max_bytes: room.min(entry.position.max_bytes), at_least_one: self.bytes == 0 && self.may_exceed }
     }
 
     /// Returns the first partition, in the order of reading, whose records must come from the disk. A partition that

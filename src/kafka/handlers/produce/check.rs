@@ -1,6 +1,7 @@
 //! Checks the records of a produce. Cheap checks run on the serving thread, and the others as a blocking job.
 
 use super::entry::{Checked, Entry, Resolved};
+use super::failure::Failure;
 use super::{decoding, growth};
 use crate::context::RequestContext;
 use highwater_budget::Lease;
@@ -39,6 +40,10 @@ pub(crate) async fn check(
         // Results are missing only if the node stops. The producer must then find the next leader.
         let batches = prepared.next().ok_or(PartitionError::NotHosted)??;
         let is_transfer = batches.headers().any(|header| header.producer_id.is_of_transfer());
+        let (size, limit) = (batches.bytes.len(), context.services.state.batch_bytes_max);
+        if size > limit && !is_transfer {
+            return Err(Failure::TooLargeForNode { size, limit });
+        }
         let schemas = if is_transfer { Validation::default() } else { records.rules.schemas };
         let schemas_of = records.rules.schedule.and_then(|schedule| schedule.schemas_of);
         Ok(Checked { partition, batches, schemas, schemas_of, verdict: None })

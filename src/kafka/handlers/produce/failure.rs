@@ -25,6 +25,10 @@ pub(crate) enum Failure {
     NoSuchPartition,
     #[error("clients cannot write to an internal topic")]
     InternalTopic,
+    #[error(
+        "the batch has {size} bytes, but this broker has memory for {limit}; send smaller batches, or give it more"
+    )]
+    TooLargeForNode { size: usize, limit: usize },
     #[error(transparent)]
     Refused(#[from] Refusal),
     #[error(transparent)]
@@ -47,6 +51,7 @@ impl Failure {
             Failure::InternalTopic => Code::InvalidTopicException,
             Failure::Refused(refusal) => super::refusal_codes::code(refusal),
             Failure::Partition(error) => errors::partition(error),
+            Failure::TooLargeForNode { .. } => Code::MessageTooLarge,
             Failure::TimedOut => Code::RequestTimedOut,
             Failure::MaybeDeposed => Code::NotLeaderOrFollower,
         }
