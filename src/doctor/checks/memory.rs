@@ -8,6 +8,8 @@ use highwater_text::words::{counted, size};
 
 /// A node, or one of its tables, gets a finding above this percentage of its limit.
 const FULL_PERCENT: u64 = 90;
+/// The memory of a connection itself, which says nothing about its requests and responses.
+const CONNECTION_BYTES_MAX: u64 = 24 << 10;
 
 pub(crate) fn memory(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -61,7 +63,9 @@ fn culprit(memory: &MemoryFacts, share: &MemoryShare) -> Option<String> {
     let name = |client: &ClientMemory| format!("Look at the client {:?} at {}:", client.client_id, client.host);
     match Share::ALL.into_iter().find(|known| known.name() == share.name)? {
         Share::Connections | Share::Requests | Share::Handlers | Share::Responses => {
-            let client = memory.largest_clients.first().filter(|client| client.bytes >= 1 << 20)?;
+            let own_bytes = if share.name == Share::Connections.name() { 0 } else { CONNECTION_BYTES_MAX };
+            let held = |client: &&ClientMemory| client.bytes.saturating_sub(client.connections * own_bytes);
+            let client = memory.largest_clients.iter().max_by_key(held).filter(|client| held(client) >= 1 << 20)?;
             Some(format!(
                 "{} it holds {} in {}.",
                 name(client),
