@@ -15,7 +15,7 @@ use self::sender::Sender;
 use super::context::RequestContext;
 use super::dispatch;
 use super::login;
-use super::memory::{COVERED_BYTES, Pools, has_slack};
+use super::memory::{COVERED_BYTES, LITTLE_BYTES_MAX, Pools, has_slack};
 use super::outcome::{CloseReason, Outcome, Started};
 use super::throttle;
 use super::throttle_state::ThrottleState;
@@ -31,6 +31,7 @@ use highwater_quota::places::Activity;
 use highwater_wire::apis;
 use highwater_wire::codec::Header;
 use highwater_wire::frame::{FrameError, FrameHead, FrameLimits, FrameReader};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -131,6 +132,8 @@ struct Connection<R, W> {
     in_flight: FuturesOrdered<InFlight>,
     /// The sum of the leases in `in_flight`.
     in_flight_bytes: usize,
+    /// For each request in flight: its part of [`Pools::unreplicated`].
+    unreplicated: VecDeque<Option<Lease>>,
     serial: usize,
     /// Since when the next request waits, for earlier ones or for memory.
     held_back_since: Option<std::time::Instant>,
@@ -199,6 +202,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
             shared,
             in_flight: FuturesOrdered::new(),
             in_flight_bytes: 0,
+            unreplicated: VecDeque::new(),
             serial: 0,
             held_back_since: None,
             appending: None,
@@ -285,7 +289,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
 
     fn is_due(&self, head: FrameHead) -> bool {
         match head.api_key {
-            apis::PRODUCE => true,
+            // Producers would otherwise append faster than followers copy, until those leave the ISR.
+            apis::PRODUCE => {
+                head.length <= LITTLE_BYTES_MAX
+                    || self.shared.pools.unreplicated.available() > 0
+                    || self.unreplicated.iter().all(Option::is_none)
+            }
             // The pause before a handshake's answer must begin after the earlier answers; see `login/session.rs`.
             apis::SASL_HANDSHAKE => self.in_flight.is_empty(),
             _ => self.serial == 0,
@@ -365,6 +374,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
         match work {
             Work::Ready(Some(outcome)) if self.in_flight.is_empty() => self.finish_request(outcome, None),
             work => {
+                let is_large_produce = api_key == apis::PRODUCE && memory.frame_bytes > LITTLE_BYTES_MAX;
+                self.unreplicated
+                    .push_back(is_large_produce.then(|| self.shared.pools.unreplicated.charge(memory.frame_bytes)));
                 let (is_serial, lease) = (api_key != apis::PRODUCE, self.lease_in_flight(api_key, memory));
                 self.serial += usize::from(is_serial);
                 self.in_flight_bytes += lease.as_ref().map_or(0, Lease::bytes);
@@ -393,6 +405,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<R, W> {
     }
 
     fn finish_in_flight(&mut self, ended: Ended) {
+        self.unreplicated.pop_front();
         self.serial -= usize::from(ended.is_serial);
         self.in_flight_bytes -= ended.lease.as_ref().map_or(0, Lease::bytes);
         self.finish_request(ended.outcome, ended.at);

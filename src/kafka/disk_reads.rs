@@ -169,6 +169,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_read_without_memory_gives_its_turn_up() {
+        let pool = Pool::new(highwater_budget::Share::Responses, 100);
+        let _full = pool.charge(200);
+        assert_eq!(
+            DiskReads::default().begin_within(ReaderKind::Consumer, Some(pool), || 1).await,
+            Err(NoResult::Expired)
+        );
+    }
+
+    #[tokio::test]
     async fn reads_that_hang_hold_up_neither_this_thread_nor_other_kinds() {
         let reads = DiskReads::default();
         let mut hanging: Vec<_> = (0..CONSUMERS_MAX).map(|_| hanging(&reads, ReaderKind::Consumer)).collect();

@@ -31,6 +31,8 @@ pub(crate) struct Pools {
     pub handlers: Arc<Pool>,
     /// The records in responses.
     pub responses: Arc<Pool>,
+    /// Counts the large batches that wait for their replicas. It stands for no memory, but for a few rounds of replication.
+    pub unreplicated: Arc<Pool>,
     /// Other brokers never wait for memory. They are few, and producers wait for them.
     pub is_of_brokers: bool,
     /// One permit for each large read that may be ready to run.
@@ -48,6 +50,7 @@ impl Pools {
             requests,
             handlers,
             responses,
+            unreplicated: Pool::new(Share::Replication, pool(Share::Replication).capacity() / 2),
             is_of_brokers,
             read_turns: Arc::new(Semaphore::new(2 * threads)),
             listing_turns: Arc::default(),
@@ -62,6 +65,7 @@ impl Pools {
             requests,
             handlers,
             responses,
+            unreplicated: Pool::new(Share::Replication, bytes),
             is_of_brokers: false,
             read_turns: Arc::new(Semaphore::new(2)),
             listing_turns: Arc::default(),

@@ -340,3 +340,20 @@ async fn muted_time_does_not_count_as_idle() {
     assert_eq!(near.read_to_end(&mut Vec::new()).await.unwrap(), 1_000);
     assert!(begun.elapsed() >= 2 * pause);
 }
+
+#[tokio::test]
+async fn large_produces_go_one_by_one_while_the_followers_have_much_to_copy() {
+    let mut harness = Harness::new();
+    let _of_others = harness.pools.unreplicated.charge(1 << 20);
+    for id in 1..=2 {
+        let mut frame = [request(PRODUCE, id), vec![0; 40_000]].concat();
+        frame[..4].copy_from_slice(&40_010i32.to_be_bytes());
+        harness.near.write_all(&frame).await.unwrap();
+    }
+    assert_eq!(harness.begun().await, 1);
+    tokio::task::yield_now().await;
+    // The connection takes all frames that have arrived before it lets this task run.
+    assert!(harness.started.try_recv().is_err());
+    harness.finish(1, answer(1));
+    assert_eq!(harness.begun().await, 2);
+}

@@ -271,3 +271,13 @@ fn throttled_records_are_read_again_when_due() {
     assert_eq!(round.held_until(), None);
     assert!(!round.is_enough(&session), "no records are held back, and none are new");
 }
+
+#[test]
+fn a_restricted_round_leaves_a_large_first_batch_to_the_next_fetch() {
+    let (mut session, mut round) = (session(1), FetchRound::new(CONSUMER));
+    round.restrict(50);
+    round.read(&mut session, &[0], batches(&[1]));
+    assert!(round.bytes() == 0 && round.is_cut_short() && round.is_enough(&session));
+    round.finish(&mut session, WATCHED);
+    assert_eq!(session.hot(), [0]);
+}
