@@ -7,6 +7,8 @@ use crate::dormant::DormantGroup;
 /// The first nodes of a member's lists of partitions.
 const LISTS_BYTES: usize = 1_024;
 const OWNER_BYTES: usize = 88;
+/// A topic in a member's target and in its assignment.
+const ASSIGNED_TOPIC_BYTES: usize = 176;
 /// A topic in the counts of partitions, or in the matches of a pattern.
 const TOPIC_BYTES: usize = 32;
 
@@ -22,7 +24,11 @@ impl Group {
         let topics =
             2 * self.partition_counts.0.len() + self.patterns.values().map(|topics| topics.len()).sum::<usize>();
         let members = self.members.len() * LISTS_BYTES + 2 * self.counted.description + self.counted.partition_lists;
-        members + self.owners.len() * OWNER_BYTES + topics * TOPIC_BYTES + self.draft.heap_bytes()
+        // A partition gets its owner only with a later heartbeat, which cannot be refused.
+        let assigned: usize = self.assigned_counts.0.values().map(|count| count.unsigned_abs() as usize).sum();
+        let partitions =
+            self.owners.len().max(assigned) * OWNER_BYTES + self.assigned_counts.0.len() * ASSIGNED_TOPIC_BYTES;
+        members + partitions + topics * TOPIC_BYTES + self.draft.heap_bytes()
     }
 
     /// Returns the partitions that the group has already, if the node has no memory for more.
