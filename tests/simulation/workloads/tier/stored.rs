@@ -55,7 +55,7 @@ pub fn entry_in(checkpoint: &Checkpoint, partition: &Partition) -> Option<Tiered
 /// Returns each group's offset for the partition.
 pub fn commits_in(checkpoint: &Checkpoint, partition: &Partition) -> BTreeMap<String, i64> {
     let of_topic = checkpoint.contents.offsets.values().flatten().filter(|offsets| offsets.topic == partition.topic);
-    of_topic.map(|offsets| (offsets.group.clone(), offsets.partitions[0].offset)).collect()
+    of_topic.filter_map(|offsets| Some((offsets.group.clone(), offsets.partitions.iter().next()?.offset))).collect()
 }
 
 /// Returns the segments above the log start that an entry leads to. Fails if another of its objects is unusable.
