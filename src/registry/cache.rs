@@ -7,7 +7,6 @@ use highwater_platform::clock;
 use highwater_proto::metadata::StoredSchema;
 use highwater_schema::Schema;
 use highwater_schema::flaw::Flaw;
-use highwater_schema::framing::Payload;
 use highwater_schema::source::{Format, Import};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -19,10 +18,12 @@ const ENTRY_BYTES: usize = 256;
 /// Above the pool's limit, entries leave once they are unused for about this long. A schema that is larger than the
 /// pool would otherwise be parsed for each batch.
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
-/// A smaller value is read without a lease. Its tree has less than 1 MiB.
+/// A smaller value is read without a lease. Its tree has at most a few MiB.
 const LEASED_VALUE_BYTES_MIN: usize = 8 << 10;
 /// The tree of one value may take this fraction of the node's memory.
 const VALUE_FRACTION: usize = 6;
+/// Parsing may take this fraction of it. Only a schema that was copied, or that a larger node accepted, comes near.
+const STORED_SCHEMA_FRACTION: usize = 4;
 
 pub(crate) struct Cache {
     contents: Generations<Arc<Content>>,
@@ -45,17 +46,25 @@ impl Cache {
 
     /// Parses a schema without keeping it. Blocks until its memory is free.
     pub(crate) fn parse(&self, format: Format, text: &str, imports: &[Import]) -> Result<Schema, Flaw> {
-        let _memory = self.parsing.lease_blocking(Schema::parsing_bytes(format, text, imports));
+        let bytes = Schema::parsing_bytes(format, text, imports);
+        if bytes > node::limit().bytes / STORED_SCHEMA_FRACTION {
+            return Err(Flaw::new("it is too large for this node's memory; give the node more"));
+        }
+        let _memory = self.parsing.lease_blocking(bytes);
         Schema::parse(format, text, imports)
     }
 
     /// Blocks until the memory for reading a value is free. Fails if the node can never afford it.
     #[inline]
-    pub(crate) fn value_memory(&self, schema: &Schema, payload: Payload<'_>) -> Result<Option<PortionLease>, String> {
-        match if payload.bytes.len() < LEASED_VALUE_BYTES_MIN { 0 } else { schema.value_bytes(payload) } {
+    pub(crate) fn value_memory(
+        &self,
+        value: &[u8],
+        estimate: impl FnOnce() -> usize,
+    ) -> Result<Option<PortionLease>, String> {
+        match if value.len() < LEASED_VALUE_BYTES_MIN { 0 } else { estimate() } {
             0 => Ok(None),
             bytes if bytes <= node::limit().bytes / VALUE_FRACTION => Ok(Some(self.parsing.lease_blocking(bytes))),
-            _ => Err("it has too many JSON values for this node's memory; split it, or give the node more".into()),
+            _ => Err("it has too many values for this node's memory; split it, or give the node more".into()),
         }
     }
 

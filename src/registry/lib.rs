@@ -15,6 +15,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
+mod admission;
 mod cache;
 mod compatibility;
 pub mod content;

@@ -26,7 +26,7 @@ impl View {
         let schema = self.by_id(id, &self.resolve_alias(&subject_of(topic, part))).ok()?;
         let parsed = self.parsed(&schema).map_err(|error| error.to_string());
         let json = parsed.and_then(|parsed| {
-            let _memory = self.cache.value_memory(&parsed, payload)?;
+            let _memory = self.cache.value_memory(bytes, || parsed.decoding_bytes(payload))?;
             parsed.to_json(payload).map_err(|flaw| flaw.to_string())
         });
         Some(Decoded { schema, json })
@@ -49,7 +49,10 @@ impl View {
             ))
         };
         let json = str::from_utf8(json).map_err(|_| misfit(&"it is not UTF-8"))?;
-        let payload = self.parsed(&found)?.payload_of(json, None).map_err(|flaw| misfit(&flaw))?;
+        let schema = self.parsed(&found)?;
+        let memory = self.cache.value_memory(json.as_bytes(), || schema.encoding_bytes(json));
+        let _memory = memory.map_err(|reason| ErrorKind::TooLarge.because(reason))?;
+        let payload = schema.payload_of(json, None).map_err(|flaw| misfit(&flaw))?;
         Ok(framing::with_id(found.id, &payload))
     }
 }

@@ -1,5 +1,6 @@
 //! Looks a schema up in a subject, tests it, or plans its next version.
 
+use super::admission;
 use super::compatibility;
 use super::content::{Content, Entry, check_size, loose_guid, plain_guid};
 use super::contract::{Layered, Metadata, RuleSet, VERSION_PROPERTY};
@@ -31,6 +32,7 @@ pub enum Registration {
 struct Candidate {
     content: Content,
     parsed: Schema,
+    parsing_bytes: usize,
     config: Config,
     /// The revisions of the subjects that it imports from.
     revisions: BTreeMap<String, u64>,
@@ -168,6 +170,7 @@ fn check_next(view: &View, request: &Request, candidate: &mut Candidate, next: i
 }
 
 fn check_as_new(candidate: &Candidate) -> Outcome<()> {
+    admission::check_new(candidate.parsing_bytes)?;
     candidate.content.rule_set.iter().try_for_each(RuleSet::check)?;
     if candidate.config.validate_new_schemas == Some(false) { Ok(()) } else { Ok(candidate.parsed.check_as_new()?) }
 }
@@ -191,6 +194,8 @@ fn candidate(view: &View, request: &Request) -> Outcome<Candidate> {
     let normalizes = request.normalizes || config.normalize == Some(true);
     let imported = view.imported(context, &content.references)?;
     let imports = view.imports(&imported)?;
+    let parsing_bytes = Schema::element_bytes(content.format, &content.text, &imports);
+    admission::check_look_up(view, subject, parsing_bytes)?;
     let mut parsed = view.cache.parse(content.format, &content.text, &imports)?;
     if normalizes {
         parsed = view.cache.parse(content.format, &parsed.normalized()?, &imports)?;
@@ -200,7 +205,7 @@ fn candidate(view: &View, request: &Request) -> Outcome<Candidate> {
     content.text = parsed.text().to_string();
     let targets = content.references.iter().map(|reference| qualified(context, &reference.subject));
     let revisions = targets.map(|target| (target.clone(), view.schemas.subject_revision(&target))).collect();
-    Ok(Candidate { content, parsed, config, revisions })
+    Ok(Candidate { content, parsed, parsing_bytes, config, revisions })
 }
 
 /// Gives a schema the metadata and rules of the latest version unless it has its own, and then those of the config.

@@ -202,17 +202,19 @@ impl Registry {
         is_repeatable: bool,
         plan: impl Fn(&View) -> Outcome<(Option<SchemasChange>, T)> + Send + Sync + 'static,
     ) -> Outcome<(T, bool)> {
-        let (deadline, own) = (clock::now() + CHANGE_TIMEOUT, self.clone());
+        let own = self.clone();
         let checked = Arc::new(move |view: &View| {
             let (change, outcome) = plan(view)?;
             change.iter().try_for_each(|change| own.check(view, change))?;
             Ok((change, outcome))
         });
         self.refresh().await;
-        let (mut pauses, mut was_unknown) = (CONFLICT_PAUSES, false);
+        let (mut pauses, mut was_unknown, mut deadline) = (CONFLICT_PAUSES, false, None);
         loop {
             let (change, outcome) = self.read_shared(&checked).await?;
             let Some(change) = change else { return Ok((outcome, was_unknown)) };
+            // A long check of compatibility must not use up the time for the commit.
+            let deadline = *deadline.get_or_insert_with(|| clock::now() + CHANGE_TIMEOUT);
             let time_left = deadline.saturating_duration_since(clock::now());
             match self.commit(&change, time_left).await? {
                 Commit::Done => return Ok((outcome, was_unknown)),

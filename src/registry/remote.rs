@@ -19,11 +19,13 @@ use std::time::Duration;
 use url::Url;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Bounds of the state that is held of another registry.
-pub const TEXT_BYTES_MAX: usize = 1 << 30;
+const TEXT_BYTES_MAX: usize = 1 << 30;
 const ITEMS_MAX: usize = 2_000_000;
-const PAGE: usize = 1_000;
+const PAGE_MAX: usize = 1_000;
+/// A page has room for schemas of this size.
+const PAGE_ITEM_BYTES: usize = 256 << 10;
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Attempts for a read that fails with 429 or a status from 500 on.
 const ATTEMPTS: u32 = 3;
@@ -78,13 +80,14 @@ impl Remote {
         let contexts = BTreeSet::from_iter(listed.iter().map(|label| context_named(label)).chain([String::new()]));
         let (mut copied, mut subjects) =
             (Copied { has_all_settings: with_settings, ..Copied::default() }, BTreeSet::new());
+        let mut room = text_bytes_max();
         for context in contexts.iter().filter(|context| *context != ALL_CONTEXTS) {
             let prefix =
                 if context.is_empty() { String::new() } else { format!("&subjectPrefix={}", encoded(context)) };
             self.pages(&format!("/subjects?deleted=true{prefix}"), |name: String| {
                 Ok(subjects.insert(qualified("", &name)))
             })?;
-            match self.read_listed(&prefix, &mut copied, progress) {
+            match self.read_listed(&prefix, &mut copied, &mut room, progress) {
                 // Some registries lack this list, or fail on a large one.
                 Err(error) if matches!(error.status, 400 | 404 | 405 | 422 | 500 | 501) => {
                     copied.versions.retain(|(subject, _), _| context_of(subject) != context);
@@ -97,7 +100,7 @@ impl Remote {
                 || copied.versions.range((subject.clone(), 0)..=(subject.clone(), i32::MAX)).next().is_none()
             {
                 progress("reading subjects", done, subjects.len())?;
-                self.read_subject(subject, &mut copied)?;
+                self.read_subject(subject, &mut copied, &mut room)?;
             }
         }
         // Only Highwater has this route. After a promotion or a restore, its next id lies far above those that it
@@ -158,20 +161,21 @@ impl Remote {
 
     /// Not every registry marks deleted versions, and Karapace takes the parameter `deleted` for its opposite. Then the
     /// deleted versions are those that only one of the two lists has.
-    fn read_listed(&self, prefix: &str, copied: &mut Copied, progress: Progress<'_>) -> Result<(), RemoteError> {
-        let (mut bytes, mut has_marks, mut lists) = (0, true, [BTreeSet::new(), BTreeSet::new()]);
+    fn read_listed(
+        &self,
+        prefix: &str,
+        copied: &mut Copied,
+        room: &mut usize,
+        progress: Progress<'_>,
+    ) -> Result<(), RemoteError> {
+        let (mut has_marks, mut lists) = (true, [BTreeSet::new(), BTreeSet::new()]);
         for (list, deleted) in lists.iter_mut().zip([true, false]) {
             self.pages(&format!("/schemas?deleted={deleted}{prefix}"), |entry: Entry| {
-                bytes += entry.content.text.len();
                 has_marks &= entry.deleted.is_some();
                 progress("reading schemas", copied.versions.len(), 0)?;
                 let (subject, version) = entry.place();
-                copied.add(entry);
-                if bytes > TEXT_BYTES_MAX {
-                    Err(too_much())
-                } else {
-                    Ok(list.insert((qualified("", &subject), version)))
-                }
+                add_within(copied, entry, room)?;
+                Ok(list.insert((qualified("", &subject), version)))
             })?;
             if has_marks && !list.is_empty() {
                 return Ok(());
@@ -185,7 +189,7 @@ impl Remote {
     }
 
     /// Reads the versions of a subject that the list of all schemas has left out.
-    fn read_subject(&self, subject: &str, copied: &mut Copied) -> Result<(), RemoteError> {
+    fn read_subject(&self, subject: &str, copied: &mut Copied, room: &mut usize) -> Result<(), RemoteError> {
         let path = format!("/subjects/{}/versions", encoded(subject));
         let mut all: Vec<i32> = self.optional(&format!("{path}?deleted=true"))?.unwrap_or_default();
         all.retain(|version| !copied.versions.contains_key(&(subject.to_string(), *version)));
@@ -196,10 +200,7 @@ impl Remote {
         for version in all {
             let entry: Entry = self.get(&format!("{path}/{version}?deleted=true"))?;
             let (subject, deleted) = (Some(subject.to_string()), Some(!live.contains(&version)));
-            copied.add(Entry { subject, version: Some(version), deleted, ..entry });
-            if copied.versions.len() > ITEMS_MAX {
-                return Err(too_much());
-            }
+            add_within(copied, Entry { subject, version: Some(version), deleted, ..entry }, room)?;
         }
         Ok(())
     }
@@ -210,9 +211,9 @@ impl Remote {
         path: &str,
         mut take: impl FnMut(T) -> Result<bool, RemoteError>,
     ) -> Result<(), RemoteError> {
-        let mut offset = 0;
+        let (mut offset, limit) = (0, PAGE_MAX.min(text_bytes_max() / PAGE_ITEM_BYTES));
         while offset < ITEMS_MAX {
-            let page: Vec<T> = self.get(&format!("{path}&offset={offset}&limit={PAGE}"))?;
+            let page: Vec<T> = self.get(&format!("{path}&offset={offset}&limit={limit}"))?;
             offset += page.len();
             if !page.into_iter().try_fold(false, |has_news, item| take(item).map(|is_new| has_news || is_new))? {
                 return Ok(());
@@ -246,8 +247,8 @@ impl Remote {
             status,
             message: format!("the registry at {url} {}", escaped(&reason)),
         };
-        let sent =
-            self.session.call(method, &format!("{url}{path}"), self.authorization.as_deref(), body, RESPONSE_BYTES_MAX);
+        let bytes_max = RESPONSE_BYTES_MAX.min(text_bytes_max()) as u64;
+        let sent = self.session.call(method, &format!("{url}{path}"), self.authorization.as_deref(), body, bytes_max);
         let (status, body) = sent.map_err(|error| failed(0, format!("does not respond: {error}")))?;
         let (route, body) =
             (path.split('?').next().unwrap_or_default(), body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&body));
@@ -268,8 +269,26 @@ impl Remote {
     }
 }
 
+/// Returns how many bytes of another registry's versions may be held. That is at most an eighth of a node's memory.
+pub fn text_bytes_max() -> usize {
+    TEXT_BYTES_MAX.min(highwater_budget::node::limit().bytes / 8)
+}
+
+/// Adds a version, and takes the bytes of a new one from `room`.
+fn add_within(copied: &mut Copied, entry: Entry, room: &mut usize) -> Result<(), RemoteError> {
+    let bytes = size_of::<Entry>() + entry.content.text.len();
+    if copied.add(entry) {
+        *room = room.checked_sub(bytes).ok_or_else(too_much)?;
+    }
+    Ok(())
+}
+
 fn too_much() -> RemoteError {
-    RemoteError { status: 0, message: "the other registry holds far more than this one can".into() }
+    RemoteError {
+        status: 0,
+        message: "the other registry holds more than can be copied; a link takes an eighth of a node's memory at most"
+            .into(),
+    }
 }
 
 fn encoded(name: &str) -> String {

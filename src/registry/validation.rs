@@ -153,7 +153,7 @@ impl Checker<'_> {
         }
         let Some((_, Some(schema))) = &self.last else { return Ok(()) };
         steps.grant(bytes.len());
-        let _memory = self.view.cache.value_memory(schema, payload).map_err(Misfit::Data)?;
+        let _memory = self.view.cache.value_memory(bytes, || schema.checking_bytes(payload)).map_err(Misfit::Data)?;
         schema.check(payload, steps).map_err(|flaw| Misfit::Data(format!("{flaw} (schema {id})")))
     }
 

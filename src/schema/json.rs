@@ -34,7 +34,7 @@ impl Json {
     }
 
     /// Estimates the memory of a text's tree, with the spare capacity of its lists and maps.
-    pub(crate) fn tree_bytes(text: &[u8]) -> usize {
+    pub fn tree_bytes(text: &[u8]) -> usize {
         let (mut bytes, mut is_in_string, mut rest) = (text.len(), false, text.iter());
         while let Some(byte) = rest.next() {
             match byte {

@@ -11,8 +11,10 @@ use crate::protobuf::link::ProtobufSchema;
 use crate::source::{Format, Import};
 use crate::{avro, json_schema, protobuf};
 
-/// A parsed schema takes about this many times the memory of its texts, and this much at least.
-const MEMORY_PER_TEXT_BYTE: usize = 24;
+/// Parsing and printing take about this many times the memory of a schema's text, and of its JSON tree.
+const TEXT_COPIES: usize = 8;
+const TREE_COPIES: usize = 3;
+/// The least memory of a parsed schema.
 const MEMORY_BYTES_MIN: usize = 2_048;
 /// The size of a compiled pattern is known only afterwards. This is that of the largest.
 const PATTERN_BYTES: usize = 8 << 20;
@@ -33,7 +35,8 @@ impl Schema {
     /// Accepts every schema that can be read, so that those of other registries stay usable. A Protobuf schema may also
     /// be a `FileDescriptorProto` in base64.
     pub fn parse(format: Format, text: &str, imports: &[Import]) -> Result<Schema, Flaw> {
-        let text_bytes = text.len() + imports.iter().map(|import| import.text.len()).sum::<usize>();
+        // About half of the memory is needed only while parsing.
+        let kept_bytes = Schema::element_bytes(format, text, imports) / 2;
         let (text, more_bytes, parsed) = match format {
             Format::Avro => {
                 let schema = avro::parse::parse(text, imports)?;
@@ -48,19 +51,42 @@ impl Schema {
                 (protobuf::print::print(&schema.file), schema.builtin_bytes, Parsed::Protobuf(Box::new(schema)))
             }
         };
-        Ok(Schema { parsed, text, memory_bytes: MEMORY_BYTES_MIN + text_bytes * MEMORY_PER_TEXT_BYTE + more_bytes })
+        Ok(Schema { parsed, text, memory_bytes: MEMORY_BYTES_MIN + kept_bytes + more_bytes })
     }
 
     /// Estimates the memory that [`Schema::parse`] takes.
     pub fn parsing_bytes(format: Format, text: &str, imports: &[Import]) -> usize {
-        let texts = || imports.iter().map(|import| import.text.as_str()).chain([text]);
-        let has_patterns = format == Format::Json && texts().any(|text| text.contains("\"pattern"));
-        texts().map(str::len).sum::<usize>() * MEMORY_PER_TEXT_BYTE + if has_patterns { PATTERN_BYTES } else { 0 }
+        let mut texts = imports.iter().map(|import| import.text.as_str()).chain([text]);
+        let has_patterns = format == Format::Json && texts.any(|text| text.contains("\"pattern"));
+        Schema::element_bytes(format, text, imports) + if has_patterns { PATTERN_BYTES } else { 0 }
     }
 
-    /// Estimates the memory that reading a value takes. Only JSON is read into a tree.
-    pub fn value_bytes(&self, payload: Payload<'_>) -> usize {
+    /// Like [`Schema::parsing_bytes`], but without compiled patterns, which have a bound of their own.
+    pub fn element_bytes(format: Format, text: &str, imports: &[Import]) -> usize {
+        let of_text = |text: &str| match format {
+            Format::Avro | Format::Json => TREE_COPIES * Json::tree_bytes(text.as_bytes()),
+            Format::Protobuf => protobuf::link::linking_bytes(text),
+        };
+        let texts = imports.iter().map(|import| import.text.as_str()).chain([text]);
+        texts.map(|text| TEXT_COPIES * text.len() + of_text(text)).sum()
+    }
+
+    /// Estimates the memory that [`Schema::check`] takes. Only JSON is read into a tree.
+    pub fn checking_bytes(&self, payload: Payload<'_>) -> usize {
         if self.format() == Format::Json { Json::tree_bytes(payload.bytes) } else { 0 }
+    }
+
+    /// Estimates the memory that [`Schema::to_json`] takes besides its result.
+    pub fn decoding_bytes(&self, payload: Payload<'_>) -> usize {
+        match &self.parsed {
+            Parsed::Protobuf(schema) => protobuf::values::tree_bytes(schema, payload),
+            _ => self.checking_bytes(payload),
+        }
+    }
+
+    /// Estimates the memory that [`Schema::payload_of`] takes. Protobuf needs two further, larger trees.
+    pub fn encoding_bytes(&self, json: &str) -> usize {
+        Json::tree_bytes(json.as_bytes()) * if self.format() == Format::Protobuf { 5 } else { 1 }
     }
 
     /// Makes the checks that only a new schema must pass, such as those of Avro's names and defaults.

@@ -1,6 +1,7 @@
 //! A checked request for a page of records.
 
 use super::filter::Filter;
+use highwater_budget::node;
 use highwater_proto::admin::ListRecordsRequest;
 use highwater_records::record::Record;
 use highwater_registry::readable::Decoded;
@@ -11,6 +12,8 @@ use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use tonic::Status;
 
+/// The tree of a filtered key or value may take this fraction of the node's memory.
+const TREE_FRACTION: usize = 16;
 const LIMIT_DEFAULT: u32 = 50;
 const LIMIT_MAX: u32 = 1_000;
 const FIELD_BYTES_DEFAULT: u32 = 16 << 10;
@@ -87,10 +90,11 @@ impl Query {
         self.schemas.is_some() && (self.search.is_some() || !self.filter.is_empty())
     }
 
-    /// Tells whether the record has the search's text and passes the filter, before any cut.
-    pub(crate) fn matches(&self, record: &Record<'_>) -> bool {
+    /// Tells whether the record has the search's text and passes the filter, before any cut. Returns `None` if it
+    /// has too many JSON values for the node's memory.
+    pub(crate) fn matches(&self, record: &Record<'_>) -> Option<bool> {
         if self.search.is_none() && self.filter.is_empty() {
-            return true;
+            return Some(true);
         }
         let [key, value] =
             Part::BOTH.map(|part| std::cell::LazyCell::new(move || self.decode(record, part)?.json.ok()));
@@ -101,13 +105,16 @@ impl Query {
                     .into_iter()
                     .any(|json| json.as_ref().is_some_and(|json| search.is_match(json.as_bytes())))
         };
+        let fits = std::cell::Cell::new(true);
         // A part that is only text counts as a string.
         let json = |decoded: &Option<String>, part| {
             let text = decoded.as_deref().or_else(|| str::from_utf8(bytes_of(record, part)?).ok())?;
-            Some(Json::parse(text).unwrap_or_else(|_| Json::Text(text.to_string())))
+            fits.set(fits.get() && Json::tree_bytes(text.as_bytes()) <= node::limit().bytes / TREE_FRACTION);
+            fits.get().then(|| Json::parse(text).unwrap_or_else(|_| Json::Text(text.to_string())))
         };
-        self.search.as_ref().is_none_or(has_text)
-            && self.filter.passes(|| json(&key, Part::Key), || json(&value, Part::Value))
+        let matches = self.search.as_ref().is_none_or(has_text)
+            && self.filter.passes(|| json(&key, Part::Key), || json(&value, Part::Value));
+        fits.get().then_some(matches)
     }
 
     /// Tells whether a record of `time_ms` is listed before one of `other_ms` from another partition.

@@ -4,6 +4,7 @@
 use super::message;
 use super::page::Page;
 use super::query::Query;
+use highwater_budget::node;
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_platform::clock;
 use highwater_records::batch::{self, BatchAt, BatchHeader};
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 
 /// The bytes that one read asks for. A larger batch is still read whole.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
-/// A batch that decompresses to more is skipped, and the page says so.
+/// A batch that decompresses to more, or to an eighth of the node's memory, is skipped, and the page says so.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// Reads in a row that may bring nothing because retention or compaction changes the log at that moment.
 const RETRIES_MAX: u32 = 100;
@@ -157,7 +158,7 @@ impl Scan<'_> {
         if stored != computed {
             return Err(RecordError::BadCrc { stored, computed });
         }
-        let (records, _memory) = leased::open(batch, BATCH_BYTES_MAX)?;
+        let (records, _memory) = leased::open(batch, BATCH_BYTES_MAX.min(node::limit().bytes / 8))?;
         // A batch may hold millions of records. One more than a page of them is enough to find where to stop.
         let mut found: VecDeque<Record<'_>> = VecDeque::new();
         for record in &records {
@@ -175,7 +176,13 @@ impl Scan<'_> {
                     break;
                 }
                 page.scanned += 1;
-                found.extend(query.matches(&record).then_some(record));
+                match query.matches(&record) {
+                    Some(matches) => found.extend(matches.then_some(record)),
+                    None => page.add_problem(format!(
+                        "partition {}: skipped offset {}, because it is too large to filter in this node's memory",
+                        self.partition, record.offset
+                    )),
+                }
                 if !query.forward && found.len() > query.limit + 1 {
                     found.pop_front();
                 }

@@ -17,7 +17,7 @@ use highwater_records::batch;
 use highwater_records::leased;
 use highwater_registry::copy::{Copied, CopyReport, Origin};
 use highwater_registry::journal;
-use highwater_registry::remote::{Remote, RemoteError, TEXT_BYTES_MAX};
+use highwater_registry::remote::{Remote, RemoteError, text_bytes_max};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -173,9 +173,9 @@ impl SchemaReader {
         }
         match state.versions.values().map(|entry| entry.content.text.len() + 256).sum::<usize>()
             + state.unreadable.len() * 2_048
-            > TEXT_BYTES_MAX
+            > text_bytes_max()
         {
-            true => Err("it holds far more than this registry can".into()),
+            true => Err("its schemas exceed an eighth of this node's memory, or 1 GiB".into()),
             false => Ok(()),
         }
     }

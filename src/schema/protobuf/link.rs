@@ -19,6 +19,9 @@ use std::collections::BTreeMap;
 const OWN_NAME: &str = "default";
 /// Memory of one message of a built-in file, roughly.
 const BUILTIN_MESSAGE_BYTES: usize = 8 << 10;
+/// Memory of one field or message while it is linked, and the length of a short one in a descriptor in base64.
+const ELEMENT_BYTES: usize = 1_600;
+const ELEMENT_BASE64_BYTES: usize = 24;
 
 pub(crate) struct ProtobufSchema {
     pub file: File,
@@ -28,6 +31,15 @@ pub(crate) struct ProtobufSchema {
     /// A message has the name of a standard one, but other fields. `prost-reflect` would take it for the standard one.
     pub(super) has_impostor: bool,
     pub builtin_bytes: usize,
+}
+
+/// Estimates the memory that linking a text, or a descriptor in base64, takes.
+pub(crate) fn linking_bytes(text: &str) -> usize {
+    if !text.contains([';', '{']) {
+        return text.len() / ELEMENT_BASE64_BYTES * ELEMENT_BYTES;
+    }
+    // A map adds a message with two fields.
+    (text.matches([';', '{']).count() + 3 * text.matches('<').count()) * ELEMENT_BYTES
 }
 
 pub(crate) fn link(text: &str, imports: &[Import]) -> Result<ProtobufSchema, Flaw> {

@@ -20,15 +20,24 @@ use std::io;
 const MESSAGE_DEPTH_MAX: usize = 100;
 /// The levels of messages in which a field with a wrong value in JSON is looked for.
 const FIELD_SEARCH_DEPTH: usize = 8;
+/// The memory of a decoded message, and of a field or an item in it.
+const MESSAGE_BYTES: usize = 800;
+const FIELD_BYTES: usize = 128;
 
 pub(crate) fn check(schema: &ProtobufSchema, payload: Payload<'_>, steps: &mut Steps) -> Result<(), Flaw> {
-    fitting_message(schema, payload, Walk { steps, will_decode: false }).map(drop)
+    fitting_message(schema, payload, &mut Walk::new(steps, false)).map(drop)
+}
+
+/// Estimates the memory that [`to_json`] takes for its tree. It builds none of data that does not fit.
+pub(crate) fn tree_bytes(schema: &ProtobufSchema, payload: Payload<'_>) -> usize {
+    let mut steps = Steps::for_conversion();
+    let mut walk = Walk::new(&mut steps, true);
+    fitting_message(schema, payload, &mut walk).map_or(0, |(_, bytes)| bytes.len() + walk.tree_bytes)
 }
 
 pub(crate) fn to_json(schema: &ProtobufSchema, payload: Payload<'_>) -> Result<String, Flaw> {
     check_convertible(schema)?;
-    let (message, bytes) =
-        fitting_message(schema, payload, Walk { steps: &mut Steps::for_conversion(), will_decode: true })?;
+    let (message, bytes) = fitting_message(schema, payload, &mut Walk::new(&mut Steps::for_conversion(), true))?;
     let decoded = DynamicMessage::decode(message, bytes).map_err(|error| Flaw::new(error.to_string()))?;
     let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
     let mut json = serde_json::Serializer::with_formatter(BoundedBuffer(Vec::new()), BoundedDepth(0));
@@ -52,7 +61,7 @@ pub(crate) fn from_json(schema: &ProtobufSchema, value: &Json, name: Option<&str
     put_zigzag(&mut out, i64::try_from(written.len()).unwrap_or(0));
     written.iter().for_each(|index| put_zigzag(&mut out, (**index).into()));
     let bytes = build(&message, &exact(value, 0)?, FIELD_SEARCH_DEPTH).map_err(|flaw| flaw.within(message.name()))?;
-    Walk { steps: &mut Steps::for_bytes(bytes.len()), will_decode: false }.whole(&message, &bytes)?;
+    Walk::new(&mut Steps::for_bytes(bytes.len()), false).whole(&message, &bytes)?;
     Ok([out, bytes].concat())
 }
 
@@ -119,7 +128,7 @@ pub(crate) fn message_of<'a>(schema: &ProtobufSchema, payload: Payload<'a>) -> R
 fn fitting_message<'a>(
     schema: &ProtobufSchema,
     payload: Payload<'a>,
-    mut walk: Walk<'_>,
+    walk: &mut Walk<'_>,
 ) -> Result<MessageData<'a>, Flaw> {
     let (likeliest, bytes) = message_of(schema, payload)?;
     let Err(flaw) = walk.whole(&likeliest, bytes) else { return Ok((likeliest, bytes)) };
@@ -164,9 +173,15 @@ struct Walk<'a> {
     steps: &'a mut Steps,
     /// Also counts the work of `prost-reflect`. It visits all fields of a message, and all members of a oneof.
     will_decode: bool,
+    /// The memory of a tree of the data that was read so far.
+    tree_bytes: usize,
 }
 
 impl Walk<'_> {
+    fn new(steps: &mut Steps, will_decode: bool) -> Walk<'_> {
+        Walk { steps, will_decode, tree_bytes: 0 }
+    }
+
     fn whole(&mut self, message: &MessageDescriptor, mut bytes: &[u8]) -> Result<(), Flaw> {
         self.fields(Some(message), &mut bytes, None, 0).map_err(|flaw| flaw.within(message.name()))
     }
@@ -182,6 +197,9 @@ impl Walk<'_> {
         if depth > MESSAGE_DEPTH_MAX {
             return Err(too_deep());
         }
+        // The walk cannot see into an `Any`, so each of its bytes counts as a field.
+        let is_any = self.will_decode && message.is_some_and(|message| message.full_name() == "google.protobuf.Any");
+        self.tree_bytes += MESSAGE_BYTES + if is_any { bytes.len() * FIELD_BYTES } else { 0 };
         let proto2 = message.filter(|message| message.parent_file().syntax() == Syntax::Proto2);
         let decoding_steps = message.filter(|_| self.will_decode).map_or(0, |message| message.fields().len() / 8);
         self.steps.spend(1 + decoding_steps + proto2.map_or(0, |message| message.fields().len() / 4))?;
@@ -199,6 +217,7 @@ impl Walk<'_> {
                 break;
             }
             missing.remove(&number);
+            self.tree_bytes += FIELD_BYTES;
             let field = message.and_then(|message| message.get_field(number));
             let oneof = field.as_ref().filter(|_| self.will_decode).and_then(FieldDescriptor::containing_oneof);
             self.steps.spend(1 + oneof.map_or(0, |oneof| oneof.fields().len() / 8))?;
@@ -248,6 +267,7 @@ impl Walk<'_> {
                     (_, Some(item)) if is_packed => {
                         while !inner.is_empty() {
                             self.steps.spend(1)?;
+                            self.tree_bytes += FIELD_BYTES;
                             skip_number(item, &mut inner)?;
                         }
                         Ok(())
