@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// A member's subscription and its assignment may always grow to this size.
 const SMALL_BYTES: usize = 512;
+const TAKEOVER_MS: u64 = 2_000;
 
 impl GroupRuntime {
     /// Finds a group, or creates it. A new group also needs room in `positions`, where it will store its progress.
@@ -35,7 +36,7 @@ impl GroupRuntime {
         let has_room = self.has_room(AWAKE_GROUP_BYTES, Claim::New)
             && positions.has_room(SMALL_BYTES, 0, Claim::New, &self.image());
         if !has_room {
-            let claim = if partition.has_few_alike(group) { Claim::NewName } else { Claim::New };
+            let claim = partition.claim_of_new(group);
             self.admit(AWAKE_GROUP_BYTES, claim)?;
             positions.admit(SMALL_BYTES, claim, &self.image())?;
         }
@@ -107,13 +108,22 @@ impl GroupRuntime {
         if bytes == 0 || self.has_room(bytes, claim) { Ok(()) } else { Err(self.memory.groups.pool().refuse().into()) }
     }
 
-    /// Tells a group of the consumer protocol whether its next event may assign more partitions than it has.
+    /// Tells a group whether its next event may assign more partitions or tasks than it has.
     pub(crate) fn admit_partitions(&self, machine: &mut Machine, claim: Claim) {
-        let Machine::Consumer(group) = machine else { return };
-        group.may_grow = self.has_room(1, claim);
-        if !group.may_grow {
+        let Some(may_grow) = machine.may_grow() else { return };
+        // During a takeover the share looks emptier than it will be.
+        let pool = self.memory.groups.pool();
+        let must_wait =
+            pool.used() > pool.capacity() / 16 && self.timers.now() < self.memory.takeover_end.load(Relaxed);
+        *may_grow = !must_wait && self.has_room(1, claim);
+        if !*may_grow {
             self.memory.withholds_partitions.store(true, Relaxed);
         }
+    }
+
+    /// Notes that an offsets partition was loaded, so that further ones are likely to follow.
+    pub(crate) fn note_takeover(&self) {
+        self.memory.takeover_end.store(self.timers.now() + TAKEOVER_MS, Relaxed);
     }
 
     /// Assigns the partitions that groups had no memory for, if there is some now.

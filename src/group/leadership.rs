@@ -79,6 +79,7 @@ impl GroupRuntime {
         let led_groups = names.iter().filter_map(|name| Some((name, image.groups.groups.get(name)?)));
         *partition.published.lock() = published;
         let awaits_markers = partition.restore_transactions(transactions, end);
+        self.note_takeover();
         let handles = partition.restore_groups(self.settings.rules, offsets, led_groups, &image, self.timers.now());
         if awaits_markers {
             self.tokio.spawn(partition.clone().read_markers(end));

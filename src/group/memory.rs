@@ -6,7 +6,7 @@ use highwater_metadata::coordinator_memory::CoordinatorMemory;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 #[derive(Clone, Debug)]
 pub(crate) struct GroupPools {
@@ -22,6 +22,8 @@ pub(crate) struct GroupMemory {
     pub responses: Portion,
     /// A group may lack partitions of its topics, because the memory for groups was used up.
     pub withholds_partitions: AtomicBool,
+    /// Until this time, the groups of further offsets partitions are expected.
+    pub takeover_end: AtomicU64,
     /// Offsets that wait for their replication or their transaction.
     pending: Mutex<Lease>,
     /// The size of all members. Bound: `highwater.group.memory.max.bytes`.
@@ -37,6 +39,7 @@ impl GroupMemory {
             share_states: of(&pools.queues),
             responses: Portion::of(Share::Responses, 2),
             withholds_partitions: AtomicBool::new(false),
+            takeover_end: AtomicU64::new(0),
             pending: Mutex::new(pools.offsets.charge(0)),
             member_bytes: AtomicUsize::new(0),
         })

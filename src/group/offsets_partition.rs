@@ -13,7 +13,7 @@ use super::settings::Rules;
 use super::timers::Millis;
 use super::unheard_statics::UnheardStatics;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
-use highwater_metadata::coordinator_memory::has_few_alike;
+use highwater_metadata::coordinator_memory::{Claim, has_few_alike};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::groups::Group;
 use highwater_telemetry::limits;
@@ -141,8 +141,11 @@ impl OffsetsPartition {
         Ok(handles.as_ref().ok_or(GroupError::Loading)?.get(group).cloned())
     }
 
-    pub(crate) fn has_few_alike(&self, group: &str) -> bool {
-        has_few_alike(group, self.handles.lock().iter().flat_map(BTreeMap::keys).map(String::as_str))
+    /// Returns the claim of a group that has stored no progress yet.
+    pub(crate) fn claim_of_new(&self, group: &str) -> Claim {
+        let handles = self.handles.lock();
+        let others = handles.iter().flat_map(BTreeMap::keys).map(String::as_str).filter(|name| *name != group);
+        if has_few_alike(group, others) { Claim::NewName } else { Claim::New }
     }
 
     pub(crate) fn group_or_new(&self, group: &str, rules: Rules, now: Millis) -> Result<Arc<GroupHandle>, GroupError> {

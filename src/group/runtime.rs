@@ -156,7 +156,8 @@ impl GroupRuntime {
         }
         let had_members = state.machine.member_count() > 0;
         state.machine.use_image(|| self.image());
-        self.admit_partitions(&mut state.machine, Claim::Growth);
+        let claim = if state.offsets.is_empty() { Claim::Addition } else { Claim::Growth };
+        self.admit_partitions(&mut state.machine, claim);
         let (value, mut effects) = act(&mut state, now);
         effects.extend(state.machine.downgrade(now));
         let follow_up = state.perform(effects);

@@ -64,6 +64,42 @@ fn groups_get_the_partitions_of_a_new_topic_as_memory_allows() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn withheld_partitions_stay_withheld_while_a_coordinator_loads_its_groups() {
+    let cluster = start("memory-takeover", &[SMALLEST, "offsets.topic.num.partitions=50"]);
+    let of_groups = |name| metrics::sum(&cluster, &[1], &format!(r#"highwater_memory_{name}{{share="groups"}}"#));
+    let wait_until_full = || wait_for("a refusal", DEADLINE, || (of_groups("refusals_total")? > 0.0).then_some(()));
+    for number in 0..500 {
+        let join = subscribe(&number.to_string(), "m").with_subscribed_topic_names(Some(vec![text("t")]));
+        wait_for("the member joins", DEADLINE, || (send(&cluster, 1, &join).error_code == 0).then_some(()));
+    }
+    cluster.create_topic("t", 1_000, 1, &[]);
+    wait_until_full();
+    cluster.kill_and_start_all();
+    wait_for("all groups are loaded", DEADLINE, || {
+        (send(&cluster, 4, &ListGroupsRequest::default()).groups.len() == 500).then_some(())
+    });
+    wait_until_full();
+    let (used, limit) = (of_groups("used_bytes").unwrap(), of_groups("limit_bytes").unwrap());
+    assert!(used <= limit, "{used} of {limit}");
+}
+
+#[test]
+fn the_states_of_share_groups_with_invented_names_leave_room_for_another_application() {
+    let cluster = start("memory-share-names", &[SMALLEST, "offsets.topic.num.partitions=1"]);
+    let join = |group: &str| {
+        let request = ShareGroupHeartbeatRequest::default().with_group_id(text(group)).with_member_id(text("m"));
+        send(&cluster, 1, &request.with_subscribed_topic_names(Some(vec![text("t")]))).error_code
+    };
+    assert!((0..100).all(|number| join(&format!("job-{number}")) == 0));
+    cluster.create_topic("t", 500, 1, &[]);
+    wait_for("the memory for share states is used up", DEADLINE, || {
+        (metrics::sum(&cluster, &[1], r#"highwater_memory_refusals_total{share="queues"}"#)? > 0.0).then_some(())
+    });
+    assert_eq!(join("orders"), 0);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn share_partitions_that_do_not_fit_take_turns() {
     let cluster = start_cluster("memory-share-turns", 1, &[SMALLEST]);
     cluster.create_topic("jobs", 100, 1, &[]);

@@ -38,6 +38,16 @@ impl Machine {
         Some(machine)
     }
 
+    /// Returns the flag that allows larger assignments; `None` if the coordinator computes none for this group.
+    pub(crate) fn may_grow(&mut self) -> Option<&mut bool> {
+        match self {
+            Machine::Consumer(group) => Some(&mut group.may_grow),
+            Machine::Share(group) => Some(&mut group.may_grow),
+            Machine::Streams(group) => Some(&mut group.may_grow),
+            Machine::Classic(_) | Machine::Dormant(_) => None,
+        }
+    }
+
     /// Estimates the heap of the state machine. It visits no member.
     pub(crate) fn heap_bytes(&self) -> usize {
         any_kind!(

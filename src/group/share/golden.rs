@@ -10,6 +10,7 @@
 //! | `tear` | only the header and the first member of the write are committed |
 //! | `wait MS` | time passes |
 //! | `move` | another coordinator restores the group |
+//! | `memory full`, `memory free` | the node's memory for groups is used up, or has room again |
 //! | `size COUNT` | sets `group.share.max.size` |
 
 use super::group::Group;
@@ -76,6 +77,10 @@ impl World {
                 (self.group, self.writing) = (Group::restore("g", self.group.rules, stored, &image, self.now), None);
                 effects.extend(self.group.topics_changed(self.now));
                 effects
+            }
+            ["memory", state] => {
+                self.group.may_grow = state == "free";
+                self.group.topics_changed(self.now)
             }
             ["size", count] => {
                 self.group.rules.share.size_max = count.parse().unwrap();

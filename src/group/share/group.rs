@@ -26,6 +26,8 @@ pub(crate) struct Group {
     pub(super) name: String,
     pub(super) rules: Rules,
     pub(super) image: Arc<Image>,
+    /// Whether the node has memory for more partitions during the current event.
+    pub may_grow: bool,
     pub(super) epoch: i32,
     pub(super) tenure: u64,
     pub(super) topics_hash: u64,
@@ -81,6 +83,7 @@ impl Group {
             name: name.to_string(),
             rules,
             image: image.clone(),
+            may_grow: true,
             epoch: 0,
             tenure: 0,
             topics_hash: 0,
@@ -285,8 +288,9 @@ impl Group {
     }
 
     /// Returns the partitions that any member has.
-    pub(crate) fn assigned(&self) -> BTreeSet<TopicPartition> {
+    pub(crate) fn assigned(&self, is_wanted: impl Fn(TopicId) -> bool) -> BTreeSet<TopicPartition> {
         let topics = self.members.values().flat_map(|member| &member.stored.assigned);
+        let topics = topics.filter(|(topic, _)| is_wanted(**topic));
         topics.flat_map(|(topic, numbers)| numbers.iter().map(|number| TopicPartition::new(*topic, *number))).collect()
     }
 

@@ -2,9 +2,12 @@
 
 use super::group::{Group, Member, member_bytes};
 use crate::dormant::DormantGroup;
+use highwater_ids::TopicId;
 use highwater_metadata::group_memory::partitions_bytes;
 
 const TOPIC_BYTES: usize = 128;
+/// A partition in an assignment, and in the lists of those that their leaders should load.
+const PARTITION_BYTES: usize = 56;
 
 impl Group {
     /// Returns the dormant form of an empty group; `None` while it has work left.
@@ -15,8 +18,17 @@ impl Group {
 
     /// Estimates the heap beyond the fixed sizes of a group and its members.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let members = size_of::<[Member; 11]>() + 2 * self.bytes + self.assigned_bytes;
+        // Partitions count before they are assigned, because that cannot be refused.
+        let partitions: usize = self.assigned_topics.values().map(|(_, count)| count * PARTITION_BYTES).sum();
+        let members = size_of::<[Member; 11]>() + 2 * self.bytes + self.assigned_bytes.max(partitions);
         members + self.assigned_topics.len() * TOPIC_BYTES + self.draft.heap_bytes()
+    }
+
+    /// Returns how many partitions of a topic the group has memory for already.
+    pub(super) fn admitted_partitions(&self, topic: TopicId) -> usize {
+        let assigned = self.members.values().filter_map(|member| member.stored.assigned.get(&topic)).flatten();
+        let seen = self.assigned_topics.get(&topic).map_or(0, |(_, count)| *count);
+        assigned.map(|partition| partition.unsigned_abs() as usize + 1).fold(seen, usize::max)
     }
 
     pub(super) fn count_assignments(&mut self) {

@@ -51,7 +51,8 @@ impl Group {
         }
     }
 
-    /// Returns the subscribed topics that exist. Subscribers are numbered in the order of their ids.
+    /// Returns the subscribed topics that exist, as far as the node has memory for their partitions. Subscribers are
+    /// numbered in the order of their ids.
     fn subscribed_topics(&self) -> BTreeMap<TopicId, SubscribedTopic> {
         let mut topics = BTreeMap::<TopicId, SubscribedTopic>::new();
         for (index, member) in self.members.values().enumerate() {
@@ -61,13 +62,18 @@ impl Group {
                 entry.subscribers.push(index);
             }
         }
+        if !self.may_grow {
+            topics.retain(|id, topic| {
+                topic.partitions = topic.partitions.min(self.admitted_partitions(*id));
+                topic.partitions > 0
+            });
+        }
         topics
     }
 
     fn named(&self, topics: &BTreeMap<TopicId, SubscribedTopic>) -> BTreeMap<TopicId, (String, usize)> {
-        let named =
-            |id: &TopicId| self.image.topic(*id).map(|topic| (*id, (topic.name.clone(), topic.partitions.len())));
-        topics.keys().filter_map(named).collect()
+        let name = |id: &TopicId| Some(self.image.topic(*id)?.name.clone());
+        topics.iter().filter_map(|(id, topic)| Some((*id, (name(id)?, topic.partitions)))).collect()
     }
 
     /// Assigns again if subscribed topics were created or deleted, or got more partitions.

@@ -34,7 +34,13 @@ impl Coordinator {
         self.change_states(group, |partition, states, changes| {
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(partition));
             let read = wanted.iter().map(|&(id, leader_epoch)| {
-                states.read(id, partition_count(&image, id)?, (leader_epoch, state_epoch), changes)
+                let count = partition_count(&image, id)?;
+                // A topic that does not fit must not hold up the group's other topics.
+                if !states.all().contains_key(&id) && !changes.contains_key(&id) {
+                    let added = changes.len() + if states.has_topic(id.topic) { 1 } else { count };
+                    self.runtime.admit_share_states(partition, group, states, added)?;
+                }
+                states.read(id, count, (leader_epoch, state_epoch), changes)
             });
             read.collect()
         })
@@ -163,14 +169,27 @@ impl GroupRuntime {
         state: &mut GroupState,
         changes: StateChanges,
     ) -> Result<Replicated, GroupError> {
-        self.admit_share_states(state, &changes)?;
+        // Only new states are refused. A leader could never finish its records if it could not write them.
+        let states = &state.offsets.shares;
+        let added = changes.iter().filter(|(id, next)| next.is_some() && !states.all().contains_key(*id));
+        self.admit_share_states(partition, group, states, added.count())?;
         self.append_admitted_states(partition, group, state, changes)
     }
 
-    /// Refuses only new states. A leader could never finish its records if it could not write them.
-    pub(super) fn admit_share_states(&self, state: &GroupState, changes: &StateChanges) -> Result<(), GroupError> {
-        let added = changes.iter().filter(|(id, next)| next.is_some() && !state.offsets.shares.all().contains_key(*id));
-        Ok(self.memory.share_states.admit(added.count() * STATE_BYTES, Claim::Addition, &self.image())?)
+    /// Admits more states of a group that has `states`.
+    pub(super) fn admit_share_states(
+        &self,
+        partition: &OffsetsPartition,
+        group: &str,
+        states: &ShareStates,
+        added: usize,
+    ) -> Result<(), GroupError> {
+        let (memory, bytes) = (&self.memory.share_states, added * STATE_BYTES);
+        if added == 0 || memory.has_room(bytes, 0, Claim::New, &self.image()) {
+            return Ok(());
+        }
+        let claim = if states.all().is_empty() { partition.claim_of_new(group) } else { Claim::Addition };
+        Ok(memory.admit(bytes, claim, &self.image())?)
     }
 
     pub(super) fn append_admitted_states(

@@ -15,11 +15,19 @@ impl Coordinator {
     /// Returns the share partitions of this broker's groups that their leaders should load now, by group.
     pub fn shares_to_load(&self) -> Vec<(String, Vec<TopicPartition>)> {
         let image = self.runtime.image();
-        let of_group = |(_, handle): LedGroup| {
+        let of_group = |(partition, handle): LedGroup| {
             let state = handle.lock();
             check_share_group(&state).ok()?;
-            let assigned = if let Machine::Share(group) = &state.machine { group.assigned() } else { BTreeSet::new() };
-            let partitions = state.offsets.shares.to_load(&assigned, &image);
+            let states = &state.offsets.shares;
+            // A leader would ask in vain for states that this node has no memory for.
+            let fits = |topic: TopicId| {
+                let count = image.topic(topic).map_or(0, |topic| topic.partitions.len());
+                states.has_topic(topic)
+                    || self.runtime.admit_share_states(&partition, &handle.group, states, count).is_ok()
+            };
+            let assigned =
+                if let Machine::Share(group) = &state.machine { group.assigned(fits) } else { BTreeSet::new() };
+            let partitions = states.to_load(&assigned, &image);
             (!partitions.is_empty()).then(|| (handle.group.clone(), partitions))
         };
         self.runtime.share_groups(&image).filter_map(of_group).collect()
@@ -44,7 +52,7 @@ impl GroupRuntime {
                 state.offsets.shares.reset(TopicPartition::new(id, number), count, start, &mut changes);
             }
             // One state is enough, because the other partitions then count as added later.
-            if self.admit_share_states(&state, &changes).is_err() {
+            if self.admit_share_states(partition, &handle.group, &state.offsets.shares, count).is_err() {
                 changes.retain(|id, _| id.partition == 0);
             }
             if let Err(error) = self.append_admitted_states(partition, &handle.group, &mut state, changes) {

@@ -38,6 +38,10 @@ pub(crate) struct Group {
     pub(super) description: Option<Arc<TopologyDescription>>,
     pub(super) description_bytes: usize,
     pub(super) plan: Plan,
+    /// Whether the node has memory for more tasks during the current event.
+    pub may_grow: bool,
+    /// The number of tasks of each subtopology that the members' targets were computed for.
+    pub(super) target_counts: BTreeMap<u16, i32>,
     pub(super) standby_replicas: i32,
     /// A hash of the tasks and standbys that the members' targets were computed for; 0 during the initial delay.
     pub(super) targets_hash: u64,
@@ -97,6 +101,8 @@ impl Group {
             description: None,
             description_bytes: 0,
             plan: Plan::default(),
+            may_grow: true,
+            target_counts: BTreeMap::new(),
             standby_replicas: 0,
             targets_hash: 0,
             members: BTreeMap::new(),

@@ -5,7 +5,7 @@ use crate::timers::{Millis, to_millis};
 use highwater_metadata::streams_group::{StreamsMember, Tasks};
 
 /// The approximate memory of one task in one of a member's lists.
-const TASK_BYTES: usize = 32;
+pub(super) const TASK_BYTES: usize = 32;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Member {

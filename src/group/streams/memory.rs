@@ -1,7 +1,7 @@
 //! The memory of a group: its estimate, and the dormant form of an empty group.
 
 use super::group::Group;
-use super::member::Member;
+use super::member::{Member, TASK_BYTES};
 use crate::dormant::DormantGroup;
 
 /// A topology is held encoded, decoded and as a plan. A task is in its member's lists and among the holders.
@@ -27,8 +27,26 @@ impl Group {
 
     /// Estimates the heap beyond the fixed sizes of a group and its members.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let counted = HEAP_PER_COUNTED_BYTE * (self.topology_bytes + self.member_bytes);
+        // A member takes the tasks of its target only with a later heartbeat, which cannot be refused.
+        let tasks: usize = self.target_counts.values().map(|count| count.unsigned_abs() as usize).sum();
+        let counted = HEAP_PER_COUNTED_BYTE * (self.topology_bytes + self.member_bytes.max(2 * tasks * TASK_BYTES));
         size_of::<[Member; 11]>() + counted + self.description_bytes + self.draft.heap_bytes()
+    }
+
+    /// Returns the number of tasks of each subtopology, as far as the node has memory for them.
+    pub(super) fn admitted_task_counts(&self) -> Vec<i32> {
+        let counts = self.topology.indexed().zip(&self.plan.task_counts).map(|((subtopology, _), planned)| {
+            if self.may_grow { planned } else { planned.min(self.target_counts.get(&subtopology).unwrap_or(&0)) }
+        });
+        counts.copied().collect()
+    }
+
+    pub(super) fn count_targets(&mut self) {
+        self.target_counts.clear();
+        for task in self.members.values().flat_map(|member| &member.stored.target.active) {
+            let count = self.target_counts.entry(task.subtopology).or_default();
+            *count = task.partition.saturating_add(1).max(*count);
+        }
     }
 
     pub(crate) fn described_bytes(&self, id: &str, _instance: Option<&str>) -> Option<usize> {

@@ -57,7 +57,7 @@ impl Group {
 
     /// Hashes the assignor's input apart from the members. The result is never 0.
     fn inputs_hash(&self) -> u64 {
-        digest(&(&self.plan.task_counts, self.standby_replicas)).max(1)
+        digest(&(self.admitted_task_counts(), self.standby_replicas)).max(1)
     }
 
     /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
@@ -81,8 +81,8 @@ impl Group {
 
     fn retarget(&mut self) {
         let (mut tasks, mut stateful) = (Vec::new(), Vec::new());
-        for ((subtopology, shape), count) in self.topology.indexed().zip(&self.plan.task_counts) {
-            let own = (0..*count).map(|partition| Task { subtopology, partition });
+        for ((subtopology, shape), count) in self.topology.indexed().zip(self.admitted_task_counts()) {
+            let own = (0..count).map(|partition| Task { subtopology, partition });
             if !shape.changelogs.is_empty() {
                 stateful.extend(own.clone());
             }
@@ -100,6 +100,7 @@ impl Group {
         for (id, stored) in changed {
             self.store(&id, stored);
         }
+        self.count_targets();
     }
 
     /// Moves a member one step towards its target, if there is a step to take.

@@ -48,6 +48,7 @@ impl Group {
         group.shutdown_by = shutdown_by.clone().filter(|_| !group.members.is_empty());
         group.standby_replicas = group.settings().standby_replicas;
         group.targets_hash = *targets_hash;
+        group.count_targets();
         group.restart_sessions(now);
         if !is_whole {
             group.add_rebalance_cause(RebalanceReason::CoordinatorMoved);

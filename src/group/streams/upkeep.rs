@@ -91,11 +91,12 @@ impl Group {
             return Vec::new();
         }
         let plan = Plan::of(&self.topology, &self.image);
+        // With the same plan, the node may now have memory for tasks that it withheld.
+        let topic = plan.difference(&self.plan).or(plan.partitions.keys().next()).cloned().unwrap_or_default();
         if plan != self.plan {
-            let topic = plan.difference(&self.plan).cloned().unwrap_or_default();
             (self.plan, self.endpoints) = (plan, None);
-            self.rebalance_if_outdated(RebalanceReason::PartitionsChanged(topic));
         }
+        self.rebalance_if_outdated(RebalanceReason::PartitionsChanged(topic));
         // Continue even if no topic changed, because a restored group may already need a new epoch.
         self.process_changes(now);
         self.take_effects()

@@ -9,7 +9,7 @@
 //! m1 misses │ m1 leaves │ m1 dies │ m1 asks for a shutdown │ m1 claims 0_9 │ m1 commits a:0 at 3
 //! after 1000 │ hold │ lands │ lands all │ write fails │ write is lost │ tears with m1 m2 │ coordinator moves
 //! settles                     (all members go on until the group is stable)
-//! describe │ a consumer joins │ a consumer leaves
+//! describe │ a consumer joins │ a consumer leaves │ memory full │ memory free
 //! ```
 //!
 //! The names of repartition topics begin with `r`.
@@ -59,6 +59,10 @@ impl World {
                     self.event(Machine::tick);
                 }
                 self.now = end;
+            }
+            ["memory", state] => {
+                *self.machine.may_grow().unwrap() = *state == "free";
+                self.event(Machine::topics_changed);
             }
             ["hold"] => self.holds = true,
             ["lands"] => self.finish_write(true, Ok(())),
