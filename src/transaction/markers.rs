@@ -15,9 +15,13 @@ use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The failed attempt that is logged. By then the transaction has waited for some seconds.
 const LOGGED_ATTEMPT: u32 = 20;
+/// From then on the pause after a refusal grows with the partitions, because many wide transactions may wait for minutes.
+const PAUSE_PER_PARTITION: Duration = Duration::from_millis(10);
+const SLOWED_PARTITIONS_MAX: usize = 200;
 
 /// The leadership in which a coordinator acts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -102,10 +106,13 @@ impl MarkerSender {
                 let error = error_code::name_or_unknown(*code);
                 logging::warn!(
                     producer_id, topic = &*name.topic, partition = name.partition, %error,
-                    "a transaction cannot complete until this partition takes its marker; check its replicas"
+                    "a transaction cannot complete until this partition takes its marker; check its replicas, and \
+                     their memory for producers"
                 );
             }
-            tokio::time::sleep(BACKOFF.pause(attempt)).await;
+            let is_refused = attempt >= LOGGED_ATTEMPT && *code == ErrorCode::NotEnoughReplicas.code();
+            let slowed = if is_refused { missing.len().min(SLOWED_PARTITIONS_MAX) as u32 } else { 0 };
+            tokio::time::sleep(BACKOFF.pause(attempt).max(PAUSE_PER_PARTITION * slowed)).await;
         }
         (missing, attempt.saturating_add(1))
     }

@@ -122,10 +122,16 @@ impl StatePartition {
         wait: Duration,
     ) -> Result<(), TransactionError> {
         let decide = |table: &mut Table, given: Given| {
-            let present = &known(table, id)?.transaction;
+            let entry = known(table, id)?;
+            let present = &entry.transaction;
             let step = present.add(producer, partitions, given.now_ms)?;
             if let Step::Write(next) = &step {
-                let claim = if present.state == State::Ongoing { Claim::Growth } else { Claim::Addition };
+                let claim = match present.state {
+                    // The first transactions of a flood of ids must not stop the applications that run already.
+                    State::Empty | State::Ongoing if !entry.is_reused() => Claim::NewName,
+                    State::Ongoing => Claim::Growth,
+                    _ => Claim::Addition,
+                };
                 let bytes = heap_bytes(id, next).saturating_sub(heap_bytes(id, present));
                 self.check_size(id, next)?;
                 self.make_room(table, id, self.bounds.table_bytes.saturating_mul(2))?;
@@ -280,8 +286,12 @@ impl StatePartition {
                     && has_few_alike(wanted, table.all().map(|(id, _)| &**id))
             }
             // Transactions that are half built would otherwise wait for each other until they time out.
-            Claim::Growth => {
-                table.unfinished().min_by_key(|(_, entry)| entry.opened_ms).is_some_and(|(id, _)| **id == *wanted)
+            Claim::NewName | Claim::Growth => {
+                // A first transaction also waits for completing ones, or a flood of them would pass one by one.
+                let rivals = table
+                    .unfinished()
+                    .filter(|(_, it)| claim == Claim::NewName || it.transaction.state == State::Ongoing);
+                rivals.min_by_key(|(_, entry)| entry.opened_ms).is_some_and(|(oldest, _)| **oldest == *wanted)
             }
             _ => false,
         };

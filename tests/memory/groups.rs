@@ -1,7 +1,7 @@
 //! Crowds of groups and transactional ids: they are refused in time, and leave nothing behind.
 
 use crate::groups::limits::{join, send, start, text};
-use crate::support::{Cluster, wait_for};
+use crate::support::{Cluster, metrics, wait_for};
 use bytes::Bytes;
 use highwater::wire::error_code::ErrorCode;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -47,6 +47,30 @@ fn internal_bytes(path: &Path) -> u64 {
     let counts =
         name.ends_with(".log") && (name.contains("__consumer_offsets") || name.contains("__transaction_state"));
     path.metadata().ok().filter(|_| counts).map_or(0, |file| file.len())
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_markers_of_transactions_without_records_keep_within_the_memory_for_producers() {
+    let cluster = start_with_transactions("empty-transactions", &["highwater.memory.max.bytes=134217728"]);
+    cluster.create_topic("wide", 100, 1, &[]);
+    let abort = |id: &str, producer: ProducerId, topic: &str, count: i32| {
+        let topic = add_partitions_to_txn_request::AddPartitionsToTxnTopic::default().with_name(text(topic));
+        let add = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(text(id))
+            .with_v3_and_below_producer_id(producer)
+            .with_v3_and_below_topics(vec![topic.with_partitions((0..count).collect())]);
+        let end = EndTxnRequest::default().with_transactional_id(text(id)).with_producer_id(producer);
+        send(&cluster, 3, &add).results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0
+            && send(&cluster, 3, &end).error_code == 0
+    };
+    let running = init(&cluster, "running").producer_id;
+    assert!(abort("running", running, "t", 10));
+    let jobs = Vec::from_iter((0..700).map(|n| n.to_string()).map(|id| (init(&cluster, &id).producer_id, id)));
+    let aborted = jobs.iter().take_while(|(producer, id)| abort(id, *producer, "wide", 100)).count();
+    let of_producers = |name| metrics::sum(&cluster, &[1], &format!(r#"highwater_memory_{name}{{share="producers"}}"#));
+    assert!(of_producers("used_bytes").unwrap() <= of_producers("limit_bytes").unwrap(), "after {aborted} jobs");
+    wait_for("the application goes on", DEADLINE, || abort("running", running, "wide", 100).then_some(()));
 }
 
 #[test]

@@ -186,6 +186,7 @@ impl PartitionLog {
             })?;
         }
         self.producers.bound_history();
+        self.producers.admit_copies(records.headers())?;
         self.append_as_follower(records, now_ms)
     }
 

@@ -25,6 +25,7 @@ use crate::config::{LogConfig, WritePath};
 use crate::damage::Damage;
 use crate::disk::folder::context::Context;
 use crate::disk::folder::open_logs::OpenLogGuard;
+use crate::error::AppendError;
 use crate::segment::{Segment, tail};
 use highwater_budget::{Lease, Share, pool};
 use highwater_ids::*;
@@ -169,6 +170,9 @@ impl PartitionLog {
     /// Whether the log remembers this idempotent producer. An unknown producer may begin with any sequence.
     pub fn knows_producer(&self, producer: ProducerId) -> bool {
         self.producers.knows(producer)
+    }
+    pub fn admit_producer(&self, producer: ProducerId) -> Result<(), AppendError> {
+        self.producers.admit(producer)
     }
     pub fn config(&self) -> &LogConfig {
         &self.config

@@ -12,6 +12,9 @@ const SEGMENT_BYTES: usize = 1_024;
 /// While memory is short, a log with this many segments rolls only those that hold an eighth of it.
 const MANY_SEGMENTS: usize = 16;
 const GROWTH_FRACTION: u64 = 8;
+/// Beyond the share, a log with this many segments rolls only large ones.
+const FEW_SEGMENTS: usize = 3;
+const LARGE_SEGMENT_BYTES: u64 = 1 << 30;
 /// While memory is short, index rows above this size and aborted transactions in blocks of these rows go to files.
 const SHORT_ROWS_BYTES: usize = 1_024;
 const SHORT_ABORTED_ROWS: usize = 128;
@@ -106,8 +109,18 @@ impl PartitionLog {
     /// While memory is short, segments grow with their log, so that their number rises only with the logarithm of its
     /// size.
     pub(super) fn must_grow(&self) -> bool {
-        let bytes_min = (self.size_bytes() / GROWTH_FRACTION).min(1 << 30);
+        let bytes_min = (self.size_bytes() / GROWTH_FRACTION).min(LARGE_SEGMENT_BYTES);
         self.segments.len() >= MANY_SEGMENTS && self.active().size() < bytes_min && self.is_memory_short()
+            || self.must_wait_for_removals()
+    }
+
+    /// Beyond the share, a log rolls again only once retention has removed older segments. It may then hold twice the
+    /// records that retention asks for.
+    pub(super) fn must_wait_for_removals(&self) -> bool {
+        let pool = self.memory.pool();
+        self.segments.len() >= FEW_SEGMENTS
+            && self.active().size() < LARGE_SEGMENT_BYTES
+            && pool.used() > pool.capacity()
     }
 
     /// The last quarter of the share is left for new replicas.

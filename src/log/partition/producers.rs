@@ -86,6 +86,20 @@ impl Producers {
         Ok(None)
     }
 
+    /// Checks that the producer is known, or that the node has memory for it.
+    pub(crate) fn admit(&self, id: ProducerId) -> Result<(), AppendError> {
+        if self.knows(id) { Ok(()) } else { Ok(self.producers.admit(id)?) }
+    }
+
+    /// Makes a mirror wait with further producers while the node holds twice its share of them.
+    pub(crate) fn admit_copies<'a>(&self, headers: impl Iterator<Item = &'a BatchHeader>) -> Result<(), AppendError> {
+        let pool = self.producers.pool();
+        if pool.used() / 2 <= pool.capacity() {
+            return Ok(());
+        }
+        headers.filter(|header| header.has_producer()).try_for_each(|header| self.admit(header.producer_id))
+    }
+
     /// Refuses a batch that would open a transaction while half of `max` are open. Their producers cannot be forgotten.
     pub(crate) fn admit_transaction(&self, header: &BatchHeader, max: usize, log: &Path) -> Result<(), AppendError> {
         let (limit, producer) = (max / 2, header.producer_id);

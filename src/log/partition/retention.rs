@@ -120,8 +120,14 @@ impl PartitionLog {
         let age = &self.writer.age;
         let spans_too_long = active.newest()?.is_some_and(|(newest_ms, _)| age.is_old_for(&self.config, newest_ms));
         let is_old = spans_too_long || age.is_old(&self.config, now_ms);
-        // Compaction must reach records in time, and joins small segments itself.
-        let must_grow = !self.config.compact && self.must_grow();
+        // Compaction must reach records in time, and joins small segments itself once they are old enough.
+        let must_grow = match self.config.compact {
+            true => {
+                let age_ms = age.first_ms().map_or(0, |first_ms| now_ms.saturating_sub(first_ms));
+                age_ms < self.config.min_compaction_lag_ms && self.must_wait_for_removals()
+            }
+            false => self.must_grow(),
+        };
         if must_grow && (is_old || active.size() > self.config.segment_bytes) {
             self.memory.pool().refuse();
         }

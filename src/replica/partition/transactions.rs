@@ -164,6 +164,9 @@ fn append_marker(
         let appended = Appended { base_offset: end, end_offset: end, log_append_time_ms: -1, duplicate: true };
         return Ok(AppendOutcome { appended, log_start, wait: state.watermarks.wait_for(end) });
     }
+    // An unknown producer has no records here, so no reader waits for this marker. It still needs an entry, which
+    // fences its late batches and markers.
+    log.admit_producer(marker.producer)?;
     let content = Marker { outcome: marker.outcome, coordinator_epoch: marker.coordinator_epoch };
     let batch = marker_batch(marker.producer, marker.producer_epoch, content, clock::wall_ms());
     let batch = batch.and_then(ValidBatches::from_broker).map_err(AppendError::from)?;

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 /// The memory of an entry with its id. Rising ids leave the tree's nodes half full.
 pub(super) const ENTRY_BYTES: usize = 2 * size_of::<(ProducerId, Entry)>();
-/// In the last eighth of the share, a log takes a producer only if it has fewer than this many with lower ids.
-const OLDER_PRODUCERS_MAX: usize = 100;
+/// From each of these eighths of the share on, a log takes a producer only if it has fewer than so many with lower ids.
+/// The steps reach beyond the share, because the producers that other leaders have admitted arrive later.
+const OLDER_PRODUCERS_MAX: [(usize, usize); 3] = [(24, 0), (10, 10), (7, 100)];
 
 #[derive(Debug)]
 pub(super) struct ProducerTable {
@@ -57,10 +58,13 @@ impl ProducerTable {
     /// before older producers and those of other partitions are.
     pub(super) fn admit(&self, id: ProducerId) -> Result<(), Shortage> {
         let pool = self.pool();
-        if pool.available() < pool.limit() / 8 && self.entries.range(..id).nth(OLDER_PRODUCERS_MAX - 1).is_some() {
-            return Err(pool.refuse());
+        match OLDER_PRODUCERS_MAX
+            .into_iter()
+            .find(|(eighths, _)| pool.used() + ENTRY_BYTES > pool.limit() / 8 * eighths)
+        {
+            Some((_, max)) if self.entries.range(..id).take(max).count() == max => Err(pool.refuse()),
+            _ => Ok(()),
         }
-        pool.admit(ENTRY_BYTES).map(drop)
     }
 
     pub(super) fn len(&self) -> usize {

@@ -138,11 +138,15 @@ fn a_flood_of_producers_leaves_room_for_older_ones_and_for_other_partitions() {
     }
     assert!(flooded.admit(ProducerId(2_000)).is_err());
     assert_eq!((flooded.admit(ProducerId(9)), quiet.admit(ProducerId(2_000))), (Ok(()), Ok(())));
+    let mut of_other_leaders = pool.charge(pool.limit() / 4);
+    assert_eq!(quiet.admit(ProducerId(2_000)), Ok(()));
+    of_other_leaders.resize(3 * pool.limit());
+    assert!(quiet.admit(ProducerId(2_000)).is_err());
 }
 
 #[test]
 fn a_full_share_refuses_only_new_producers_until_others_expire() {
-    let pool = Pool::new(Share::Producers, ENTRY_BYTES);
+    let pool = Pool::new(Share::Producers, ENTRY_BYTES / 2);
     let mut story = Story::default();
     story.producers.producers = ProducerTable::new(&pool);
     for (epoch, sequence) in (0..7).map(|sequence| (0, sequence)).chain([(1, 0)]) {
@@ -170,4 +174,18 @@ fn a_long_history_keeps_its_newest_producers_and_its_open_transactions() {
     assert!((0..1_000).all(|id| producers.knows(ProducerId(id))));
     producers.forget_below(Offset(9_998));
     assert_eq!(Vec::from_iter(producers.iter().map(|(id, _)| id.0)), [0, 1, 2]);
+}
+
+#[test]
+fn a_mirror_waits_with_unknown_producers_at_twice_the_share() {
+    let pool = Pool::new(Share::Producers, 10 * ENTRY_BYTES);
+    let mut producers = Producers { producers: ProducerTable::new(&pool), ..Producers::default() };
+    let header = |id| header_of(Batch::at(id).producer(id, 0, 0));
+    for id in 0..100 {
+        if producers.admit_copies([header(id)].iter()).is_ok() {
+            producers.remember(&header(id), None, 0);
+        }
+    }
+    assert_eq!(producers.len(), 21);
+    assert!(producers.admit_copies([header(3)].iter()).is_ok());
 }

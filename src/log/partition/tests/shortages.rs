@@ -78,10 +78,16 @@ fn a_late_remover_spares_the_segments_of_a_log_that_began_again() {
 #[test]
 fn segments_grow_with_their_log_while_memory_is_short() {
     let (_data, folder) = new_folder(false);
-    let (mut log, pool) = (open(&folder, tiny()), Pool::new(Share::Logs, 20_000));
+    let (mut log, pool) = (open(&folder, tiny()), Pool::new(Share::Logs, 400_000));
+    let mut others = pool.charge(300_000);
     log.memory = pool.charge(0);
     append(&mut log, 1_000);
-    assert!(log.segments.len() < 50, "{}", log.segments.len());
+    let count = log.segments.len();
+    assert!(count < 50, "{count}");
+    others.resize(400_000);
+    append(&mut log, 1_000);
+    assert_eq!(log.segments.len(), count, "beyond the share no segment is added");
+    drop(others);
     log.advance_log_start(log.log_end()).unwrap();
     log.tidy(log.log_end());
     assert!(pool.used() < 6_000, "{pool:?}");
