@@ -92,6 +92,7 @@ impl Driver {
             lock_duration: duration(settings.lock_duration_ms),
             delivery_limit: settings.delivery_count_limit,
             unfinished_max: i64::try_from(settings.record_locks_max).unwrap_or(i64::MAX),
+            unfinished_with_batch_max: i64::MAX,
             allows_renew: settings.allows_renew,
             read_committed: settings.read_committed,
             has_dead_letter_topic: settings.dead_letter_topic.is_some(),
@@ -277,7 +278,12 @@ impl Driver {
                     _ => idle <= UNLOAD_IDLE || unfinished.deferred > 0,
                 };
                 let is_done = unfinished.held() == 0 && is_stored(state.machine.version());
-                if is_done && !is_needed { Err(ShareError::Unloaded) } else { Ok(state.machine.next_expiry()) }
+                if is_done && !is_needed {
+                    // Records that a fetch acquired from now on could not be acknowledged.
+                    state.phase = Phase::Closed(ShareError::Unloaded);
+                    return Err(ShareError::Unloaded);
+                }
+                Ok(state.machine.next_expiry())
             })?;
             let deleted = share.update(|state| std::mem::take(&mut state.deleted_unreported));
             if deleted > 0 {

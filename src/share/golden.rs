@@ -30,6 +30,7 @@ pub(crate) const RULES: Rules = Rules {
     lock_duration: Duration::from_secs(30),
     delivery_limit: 5,
     unfinished_max: 2000,
+    unfinished_with_batch_max: i64::MAX,
     allows_renew: true,
     read_committed: false,
     has_dead_letter_topic: false,

@@ -79,9 +79,9 @@ impl Machine {
         self.runs.counts()
     }
 
-    /// Estimates the memory of the unfinished records. With a back-off, each locked record may become a run at any time.
-    pub(crate) fn memory_bytes(&self, rules: &Rules) -> usize {
-        let splittable = if rules.backoff.is_zero() { 0 } else { self.unfinished().acquired as usize };
+    /// Estimates the memory of the unfinished records. Each locked record may become a run at any time.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let splittable = self.unfinished().acquired as usize;
         let keyed = if self.is_ordered() { self.unfinished().total() as usize } else { 0 };
         (self.runs.len() + splittable) * RUN_BYTES + keyed * KEY_BYTES + size_of_val(&self.unstored[..])
     }
@@ -158,7 +158,8 @@ impl Machine {
     ) -> Option<Acquired> {
         let run = self.runs.at(offsets.start).cloned().unwrap_or_else(|| {
             assert_eq!(offsets.start, self.end, "new records are acquired in order");
-            let room = if claim.is_exact() { self.room(rules) } else { HELD_MAX - self.counted(rules) };
+            let with_batch_max = rules.unfinished_with_batch_max.min(HELD_MAX);
+            let room = if claim.is_exact() { self.room(rules) } else { with_batch_max - self.counted(rules) };
             Run { offsets: self.end..self.end + room, state: State::Available, delivery_count: 0 }
         });
         assert!(run.is_available(), "a record is locked for one member at a time");

@@ -173,7 +173,8 @@ impl Shares {
         let memory = if former.is_some() {
             pool(Share::Queues).charge(PARTITION_BYTES)
         } else {
-            self.0.driver.turns.admit(pool(Share::Queues), (group, id), clock::now())?
+            let count = || loaded.values().map(BTreeMap::len).sum();
+            self.0.driver.turns.admit(pool(Share::Queues), count, (group, id), clock::now())?
         };
         let share = Arc::new(SharePartition::new(group.clone(), source, leader_epoch, tenure, rules, usage, memory));
         loaded.entry(group.clone()).or_default().insert(id, share.clone());

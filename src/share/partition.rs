@@ -301,7 +301,7 @@ impl SharePartition {
         let wants_keys = is_changed && state.machine.unread_keys().is_some();
         state.counts += counts;
         // Whole KiB change seldom, which spares the counter that all cores share.
-        let bytes = PARTITION_BYTES + state.machine.memory_bytes(&state.rules) / 1_024 * 1_024;
+        let bytes = PARTITION_BYTES + state.machine.memory_bytes() / 1_024 * 1_024;
         state.memory.resize(bytes);
         drop(state);
         if is_changed {

@@ -1,6 +1,7 @@
 //! The share sessions of this broker. A session lists the partitions from which one member fetches here.
 
 use super::error::SessionError;
+use super::memory::is_guaranteed;
 use highwater_budget::{Lease, Pool};
 use highwater_ids::TopicPartition;
 use highwater_wire::share::{CLOSE_SESSION, OPEN_SESSION};
@@ -80,11 +81,17 @@ impl Sessions {
         if update.epoch == CLOSE_SESSION {
             return Ok(Vec::new());
         }
+        let all_bytes = self.sessions.len() * SESSION_BYTES + self.partition_count * PARTITION_BYTES;
         let session = self.sessions.get_mut(key).ok_or(SessionError::NotFound)?;
         let bytes_of =
             |partitions: usize| SESSION_BYTES + key.group.len() + key.member.len() + partitions * PARTITION_BYTES;
         let new = update.added.iter().filter(|id| !session.partitions.contains(id)).count();
-        match self.pool.admit(bytes_of(session.partitions.len() + new) - session.memory.bytes()) {
+        let bytes = bytes_of(session.partitions.len() + new) - session.memory.bytes();
+        match if is_guaranteed(all_bytes + bytes, &self.pool) {
+            Ok(self.pool.charge(bytes))
+        } else {
+            self.pool.admit(bytes)
+        } {
             Ok(more) => session.memory.merge(more),
             Err(_) => {
                 self.close(key);
@@ -189,6 +196,13 @@ mod tests {
         assert_eq!(sessions.close_connection(7), [key("a")]);
         assert_eq!(sessions.partition_count, 0);
         assert_eq!(fetch(sessions, "b", 0, [&[0], &[]]), Ok(vec![0]));
+    }
+
+    #[test]
+    fn stored_states_cannot_keep_all_sessions_out() {
+        let pool = Pool::new(Share::Queues, 1 << 20);
+        let _states = pool.charge(9 << 20);
+        assert_eq!(fetch(&mut Sessions::new(9, &pool), "a", 0, [&[0], &[]]), Ok(vec![0]));
     }
 
     #[test]

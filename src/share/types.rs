@@ -13,6 +13,8 @@ pub struct Rules {
     pub delivery_limit: i16,
     /// A partition hands out no new records while this many are unfinished.
     pub unfinished_max: i64,
+    /// The rest of a batch may take their number up to this.
+    pub unfinished_with_batch_max: i64,
     pub allows_renew: bool,
     pub read_committed: bool,
     pub has_dead_letter_topic: bool,

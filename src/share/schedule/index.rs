@@ -13,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// The most chunks that one step takes records from. Twice as many blocks may be in memory.
 const MERGED_MAX: usize = 512;
-/// The blocks that stay in memory while that is short.
-const SPARED_BLOCKS: usize = 4;
 
 /// The records in each block but a chunk's last. It is part of the stored format.
 pub(super) fn block_records() -> usize {
@@ -113,10 +111,10 @@ impl Index {
     }
 
     /// Frees the blocks but for those that are needed next. The log still has them.
-    pub(super) fn unload_blocks(&mut self) {
+    pub(super) fn unload_blocks(&mut self, spared: usize) {
         let mut loaded = Vec::from_iter(self.chunks.values_mut().filter(|chunk| chunk.block.is_some()));
         loaded.sort_by_key(|chunk| chunk.stored.next_due_ms);
-        loaded.into_iter().skip(SPARED_BLOCKS).for_each(|chunk| chunk.block = None);
+        loaded.into_iter().skip(spared).for_each(|chunk| chunk.block = None);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -311,7 +309,7 @@ mod tests {
                     }
                     journal.1.push(index.remove(&picks));
                     if wait % 2 == 0 {
-                        index.unload_blocks();
+                        index.unload_blocks(index.len() % 5);
                     }
                 }
                 Event::Checkpoint => {

@@ -23,6 +23,9 @@ const STEP_RECORDS_MAX: usize = 2_000;
 const TURN_BYTES_MAX: usize = 4 << 20;
 /// A checkpoint is due after this many bytes of the log, because a new leader reads them again.
 const CHECKPOINT_BYTES: usize = 32 << 20;
+/// While memory is short, a partition keeps this many blocks, and only this many fresh records for long.
+const SPARED_BLOCKS: usize = 4;
+const SPARED_RECORDS: usize = 32;
 
 /// Invariant: each committed record below `scanned_end` is in the index, in the step under way, or delivered. Of the
 /// later ones, only those in `delivered` are delivered.
@@ -44,6 +47,8 @@ pub(super) struct Scheduler {
     since_checkpoint: (usize, usize),
     records: DueRecords,
     memory: Lease,
+    /// The fixed part counts like its replica, because it cannot give way to share groups.
+    _fixed_memory: Lease,
 }
 
 /// Due records that have left the index.
@@ -84,7 +89,8 @@ impl Scheduler {
             last_entry: last,
             since_checkpoint,
             records,
-            memory: pool(Share::Queues).charge(memory::PARTITION_BYTES),
+            memory: pool(Share::Queues).charge(0),
+            _fixed_memory: pool(Share::Logs).charge(memory::PARTITION_BYTES),
         })
     }
 
@@ -178,10 +184,10 @@ impl Scheduler {
     /// Brings the lease up to date, and frees blocks if memory is short.
     pub(super) fn count_memory(&mut self) {
         if memory::must_schedules_yield(self.memory.pool()) {
-            self.index.unload_blocks();
+            self.index.unload_blocks(if memory::spare_bytes(self.memory.pool()) > 0 { SPARED_BLOCKS } else { 0 });
         }
         let delivered_bytes = 2 * self.delivered.len() * size_of::<Offset>();
-        self.memory.resize(memory::PARTITION_BYTES + self.index.memory_bytes() + delivered_bytes);
+        self.memory.resize(self.index.memory_bytes() + delivered_bytes);
     }
 
     /// Returns the number of fresh records at which a checkpoint moves them to the log.
@@ -189,10 +195,12 @@ impl Scheduler {
         if memory::must_schedules_yield(self.memory.pool()) { block_records() } else { chunk_records() }
     }
 
-    pub(super) fn needs_checkpoint(&self) -> bool {
+    /// `tidies` is true every few seconds.
+    pub(super) fn needs_checkpoint(&self, tidies: bool) -> bool {
+        let must_yield = tidies && memory::must_schedules_yield(self.memory.pool());
+        let fresh_max = if must_yield { SPARED_RECORDS } else { self.fresh_max() };
         let (bytes, stepped) = self.since_checkpoint;
-        let is_long =
-            bytes >= CHECKPOINT_BYTES || stepped >= chunk_records() || self.index.fresh_count() >= self.fresh_max();
+        let is_long = bytes >= CHECKPOINT_BYTES || stepped >= chunk_records() || self.index.fresh_count() >= fresh_max;
         self.delivered.is_empty() && (is_long || self.index.has_purged(self.log_start))
     }
 

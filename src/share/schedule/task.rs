@@ -147,7 +147,7 @@ impl Task {
                 problem = self.send(&mut scheduler, &mut series, target, records).await?.err();
                 stepped_at = Some(clock::now());
             }
-            if scheduler.needs_checkpoint() {
+            if scheduler.needs_checkpoint(began >= trimmed_at + TRIM_INTERVAL) {
                 scheduler = self.checkpoint(scheduler).await?;
             }
             scheduler.count_memory();
