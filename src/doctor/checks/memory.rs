@@ -4,12 +4,15 @@ use crate::facts::Facts;
 use highwater_budget::Share;
 use highwater_proto::admin::Severity::{Critical, Note, Warning};
 use highwater_proto::admin::{ClientMemory, Finding, MemoryFacts, MemoryShare};
+use highwater_text::amounts::bytes;
 use highwater_text::words::{counted, size};
 
 /// A node, or one of its tables, gets a finding above this percentage of its limit.
 const FULL_PERCENT: u64 = 90;
 /// The memory of a connection itself, which says nothing about its requests and responses.
 const CONNECTION_BYTES_MAX: u64 = 24 << 10;
+/// A node below this size gets a finding if another one has much more memory.
+const SMALL_NODE_BYTES: u64 = 2 << 30;
 
 pub(crate) fn memory(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -36,7 +39,20 @@ pub(crate) fn memory(facts: &Facts) -> Vec<Finding> {
         }
         found.extend(memory.shares.iter().filter_map(|share| of_share(memory, share)));
     }
+    found.extend(unequal_limits(facts));
     found
+}
+
+/// Finds a node that may lack the memory for the state that another one accepts.
+fn unequal_limits(facts: &Facts) -> Option<Finding> {
+    let all = || facts.of_nodes().filter_map(|node| node.memory.as_ref());
+    let (least, most) = (all().min_by_key(|it| it.limit_bytes)?, all().max_by_key(|it| it.limit_bytes)?);
+    (least.limit_bytes < (most.limit_bytes / 4 * 3).min(SMALL_NODE_BYTES)).then(|| {
+        let (own, other) = (size(least.limit_bytes), size(most.limit_bytes));
+        Finding::new(Note, format!("Node {} has {own} of memory, and node {} has {other}.", least.node, most.node))
+            .because("A node cannot refuse the producers, groups and batches that a larger one has accepted.")
+            .mend(give_more(least))
+    })
 }
 
 fn of_share(memory: &MemoryFacts, share: &MemoryShare) -> Option<Finding> {
@@ -51,19 +67,37 @@ fn of_share(memory: &MemoryFacts, share: &MemoryShare) -> Option<Finding> {
         false if share.waiting > 0 => (Note, "Work waits in turn for that memory, so it is slower."),
         _ => return None,
     };
-    let (used, limit) = (size(share.used_bytes), size(share.limit_bytes));
+    let (used, limit) = (bytes(share.used_bytes), bytes(share.limit_bytes));
     let problem = format!("Node {} uses {used} of {limit} for {}.", memory.node, share.content);
-    let remedy =
-        culprit(memory, share).map_or_else(|| give_more(memory), |client| format!("{client} {}", give_more(memory)));
-    Some(Finding::new(severity, problem).because(consequence).mend(remedy))
+    let known = Share::ALL.into_iter().find(|known| known.name() == share.name);
+    let remedies = [
+        known.and_then(|share| culprit(memory, share)),
+        known.and_then(make_room).map(String::from),
+        Some(give_more(memory)),
+    ];
+    Some(
+        Finding::new(severity, problem)
+            .because(consequence)
+            .mend(Vec::from_iter(remedies.into_iter().flatten()).join(" ")),
+    )
+}
+
+/// Tells how to remove state that outlasts its clients.
+fn make_room(share: Share) -> Option<&'static str> {
+    match share {
+        Share::Groups | Share::Offsets | Share::Queues => Some("Delete unused groups with `highwater group delete`."),
+        Share::Metadata => Some("Delete unused topics, configs, ACLs or schemas."),
+        Share::Logs => Some("Delete unused topics, or give topics with many segments a larger segment.bytes."),
+        _ => None,
+    }
 }
 
 /// Returns a sentence about the client that most likely fills a share.
-fn culprit(memory: &MemoryFacts, share: &MemoryShare) -> Option<String> {
+fn culprit(memory: &MemoryFacts, share: Share) -> Option<String> {
     let name = |client: &ClientMemory| format!("Look at the client {:?} at {}:", client.client_id, client.host);
-    match Share::ALL.into_iter().find(|known| known.name() == share.name)? {
+    match share {
         Share::Connections | Share::Requests | Share::Handlers | Share::Responses => {
-            let own_bytes = if share.name == Share::Connections.name() { 0 } else { CONNECTION_BYTES_MAX };
+            let own_bytes = if share == Share::Connections { 0 } else { CONNECTION_BYTES_MAX };
             let held = |client: &&ClientMemory| client.bytes.saturating_sub(client.connections * own_bytes);
             let client = memory.largest_clients.iter().max_by_key(held).filter(|client| held(client) >= 1 << 20)?;
             Some(format!(

@@ -375,6 +375,11 @@ fn memory_findings_name_the_share_and_the_client() {
     assert_finds(|facts| with(facts, |_| ()), &[]);
     assert_finds(|facts| with(facts, |it| it.shares[0].used_bytes = 950), &[("memory", Note, "for groups")]);
     assert_finds(|facts| with(facts, |it| it.used_bytes = Some(9_500)), &[("memory", Critical, "Node 2 uses")]);
+    let unequal = |facts: &mut Facts| {
+        with(facts, |_| ());
+        examined(facts, 1).facts.memory = Some(MemoryFacts { node: 1, limit_bytes: 20_000, ..calm.clone() });
+    };
+    assert_finds(unequal, &[("memory", Note, "and node 1 has")]);
     let refusing = |facts: &mut Facts| {
         with(facts, |it| it.shares[0].has_refused = true);
         assert!(super::memory::memory(facts)[0].remedy.contains("\"cron\""));
