@@ -68,11 +68,23 @@ impl Connection {
         client_id: &str,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
+        Self::open_bounded(connector, address, client_id, timeout, RESPONSE_BYTES_MAX).await
+    }
+
+    /// Like [`open_with`](Self::open_with), for a caller that has no memory for the largest responses.
+    pub async fn open_bounded(
+        connector: &Connector,
+        address: &str,
+        client_id: &str,
+        timeout: Duration,
+        response_bytes_max: usize,
+    ) -> Result<Self, ClientError> {
         let stream = connector
             .dial(address, timeout)
             .await
             .map_err(|source| ClientError::Connect { address: address.to_string(), source })?;
-        let limits = FrameLimits { size_max: RESPONSE_BYTES_MAX, frame_deadline: RESPONSE_DEADLINE, idle: None };
+        let size_max = response_bytes_max.min(RESPONSE_BYTES_MAX);
+        let limits = FrameLimits { size_max, frame_deadline: RESPONSE_DEADLINE, idle: None };
         Ok(Self {
             address: address.to_string(),
             client_id: client_id.to_string(),

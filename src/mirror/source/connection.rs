@@ -2,12 +2,13 @@
 
 use super::credentials::CredentialsDir;
 use super::error::{SourceError, printable};
-use highwater_client::connection::Connection;
+use highwater_client::connection::{ClientError, Connection};
 use highwater_client::login::log_in;
 use highwater_client::messages::metadata_of_cluster;
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_security::sasl::client::Login;
 use highwater_security::sasl::token_endpoint::TokenSource;
+use highwater_wire::frame::FrameError;
 use kafka_protocol::messages::{ApiKey, FetchRequest, MetadataRequest};
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ pub(crate) const METADATA_VERSIONS: RangeInclusive<i16> = 9..=12;
 const CLIENT_ID: &str = "highwater-mirror";
 /// Time for each step of opening a connection.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// One response may take this fraction of the node's memory. A source sends a whole batch, however little was asked for.
+const RESPONSE_FRACTION: usize = 16;
 
 /// The facts that every connection to one source needs.
 pub(crate) struct SourceAccess {
@@ -35,7 +38,9 @@ pub(crate) struct SourceAccess {
 impl SourceAccess {
     pub(crate) async fn open(&self, address: &str) -> Result<Connection, SourceError> {
         let client = self.credentials.load(&self.settings).await?;
-        let mut connection = Connection::open_with(&client.kafka_connector, address, CLIENT_ID, STEP_TIMEOUT).await?;
+        let bytes_max = highwater_budget::node::limit().bytes / RESPONSE_FRACTION;
+        let mut connection =
+            Connection::open_bounded(&client.kafka_connector, address, CLIENT_ID, STEP_TIMEOUT, bytes_max).await?;
         connection.negotiate(STEP_TIMEOUT).await.map_err(|error| {
             advised(error.into(), "check that this is a Kafka port, and whether it needs credentials with TLS")
         })?;
@@ -74,7 +79,15 @@ impl SourceAccess {
             let client = self.credentials.load(&self.settings).await?;
             self.log_in(connection, client.login.as_ref()).await?;
         }
-        Ok((version, connection.call(version, &request(version), timeout).await?))
+        match connection.call(version, &request(version), timeout).await {
+            Err(ClientError::Frame { source: FrameError::TooLarge { length, max }, .. }) => {
+                Err(SourceError::Unsupported(format!(
+                    "the source sent a batch or a list of {length} bytes, and this node takes {max}; that is at most a \
+                     sixteenth of its memory, so give the nodes more"
+                )))
+            }
+            response => Ok((version, response?)),
+        }
     }
 
     async fn log_in(&self, connection: &mut Connection, login: Option<&Login>) -> Result<(), SourceError> {

@@ -108,7 +108,8 @@ fn compare_batch(
         }
         let unreadable = |error: RecordError| differs(&format!("the batches differ, and one cannot be read: {error}"));
         let both = |bound: usize| Ok((open(theirs, bound / 2)?, open(ours, bound / 2)?));
-        let opened = leased::within_budget(their_bytes.len() + bytes.len(), 2 * DECOMPRESSED_BYTES_MAX, both);
+        let bytes_max = 2 * DECOMPRESSED_BYTES_MAX.min(highwater_budget::node::limit().bytes / 8);
+        let opened = leased::within_budget(their_bytes.len() + bytes.len(), bytes_max, both);
         let ((theirs, ours), _memory) = opened.map_err(unreadable)?;
         let mut our_records = ours.iter().flat_map(Records::iter).peekable();
         equal_records = 0;
