@@ -6,6 +6,7 @@ use super::{pages, record_tail};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use highwater_budget::node;
 use highwater_platform::threads;
 use highwater_proto::admin::{ListRecordsRequest, Record};
 use highwater_records::json::{put, put_headers};
@@ -16,10 +17,15 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-/// Downloads that one node holds in memory at a time.
-pub(crate) const DOWNLOADS_MAX: usize = 4;
-/// JSON can take six times the size of its record.
-const JSON_RECORD_MIB_MAX: usize = 16;
+/// Returns how many downloads the node holds in memory at a time.
+pub(crate) fn downloads_max() -> usize {
+    (node::limit().bytes / (512 << 20)).clamp(1, 4)
+}
+
+/// JSON can take six times the size of its record, and is copied while it is built.
+fn json_record_mib_max() -> usize {
+    (node::limit().bytes / (128 << 20)).min(16)
+}
 
 /// Keeps its place among the downloads until the connection has sent it.
 struct File {
@@ -42,7 +48,7 @@ pub(crate) async fn respond(view: &View, places: Arc<Semaphore>) -> Result<Respo
         Some("json") => ("json", |record| as_json(&record)),
         _ => return Err(Status::invalid_argument("the field 'part' must be key, value or json")),
     };
-    let busy = |_| Status::resource_exhausted(format!("this node sends {DOWNLOADS_MAX} records already; try again"));
+    let busy = |_| Status::resource_exhausted("this node sends as many records as it can; try again");
     let place = places.try_acquire_owned().map_err(busy)?;
     // The name of an existing topic needs no escapes in a header.
     let name = format!("{}-{}-{}.{extension}", request.topic, request.partition(), request.offset());
@@ -82,9 +88,10 @@ fn check_length(field: Option<&[u8]>, length: u32) -> Result<(), Status> {
 
 /// Returns the line that `highwater consume -o json` prints, and `highwater produce --json` reads.
 fn as_json(record: &Record) -> Result<Vec<u8>, Status> {
-    if record.headers_cut || record.encoded_len() > JSON_RECORD_MIB_MAX << 20 {
+    let mib_max = json_record_mib_max();
+    if record.headers_cut || record.encoded_len() > mib_max << 20 {
         return Err(Status::failed_precondition(format!(
-            "the record has more than {JSON_RECORD_MIB_MAX} MiB, or too many headers; download its value, or use \
+            "the record has more than {mib_max} MiB, or too many headers; download its value, or use \
              `highwater consume -o json`"
         )));
     }

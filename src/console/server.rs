@@ -57,7 +57,7 @@ pub fn website(config: &NodeConfig, stop: watch::Receiver<bool>) -> Option<Websi
         templates: Templates::new(),
         dev_nodes: dev_dir.map(|dir| DevNodes::new(dir.into(), config.node_id.0)),
         live_pages: Arc::new(Semaphore::new(LIVE_PAGES_MAX)),
-        downloads: Arc::new(Semaphore::new(download::DOWNLOADS_MAX)),
+        downloads: Arc::new(Semaphore::new(download::downloads_max())),
         requests: Semaphore::new(REQUESTS_MAX),
         stop,
     });
