@@ -1,5 +1,8 @@
 //! Tiered storage, queues, the schema listener and the admin port on the smallest node.
 
+use crate::groups::limits::{send, text};
+use crate::mirror::support::{create_link, wait_status};
+use crate::records::client::{Client, newest};
 use crate::schemas::shell::Shell;
 use crate::security::fixture::{Connection, Nodes, fetch_request, produce_request};
 use crate::share::member::{ACCEPT, Member, RECORD_LIMIT};
@@ -7,9 +10,11 @@ use crate::share::queue::{Queue, start_cluster};
 use crate::support::{Cluster, metrics, wait_for};
 use crate::tier::support::DEADLINE;
 use highwater::platform::clock::wall_ms;
+use highwater::proto::admin::{ListRecordsRequest, SendRecordRequest};
 use highwater::records::batch::batches;
 use highwater::records::builder::BatchBuilder;
-use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -150,7 +155,7 @@ fn a_batch_is_checked_whole_although_its_schemas_do_not_fit_into_the_cache() {
     cluster.create_topic("checked", 1, 1, &["highwater.value.schema.validation=full"]);
     let shell = Shell::new(&cluster, None);
     for id in 1..=3 {
-        shell.write("large.json", json!({ "description": "x".repeat(60_000), "maximum": id }).to_string());
+        shell.write("large.json", json!({ "description": "x".repeat(240_000), "maximum": id }).to_string());
         shell.play(&[("highwater schema register checked-value large.json --format json", &format!("id {id}"))]);
     }
     let value = |id: u8, json: &str| [&[0, 0, 0, 0, id], json.as_bytes()].concat();
@@ -159,4 +164,80 @@ fn a_batch_is_checked_whole_although_its_schemas_do_not_fit_into_the_cache() {
     assert_eq!(produce(&mut connection, "checked", 0, &values), [2, 3, 5]);
     let objects = |count| value(1, &format!("[{}1]", r#"{"a":0},"#.repeat(count)));
     assert_eq!(produce(&mut connection, "checked", 0, &[objects(10_000), objects(100_000)]), [1]);
+}
+
+#[test]
+fn a_schema_that_is_too_large_for_the_node_is_refused_before_it_is_parsed() {
+    let cluster = Cluster::start("memory-large-schema", 1, &[SMALLEST]);
+    let shell = Shell::new(&cluster, None);
+    let messages = |count| String::from_iter((0..count).map(|n| format!("message M{n}{{map<bool,M0> a=1;}}")));
+    shell.write("small.proto", messages(500));
+    shell.write("large.proto", messages(25_000));
+    shell.play(&[
+        ("highwater schema register a small.proto", "id 1"),
+        ("! highwater schema register a large.proto", "Give the nodes more"),
+    ]);
+}
+
+#[test]
+fn the_viewer_builds_no_tree_that_is_too_large_for_the_node() {
+    let cluster = Cluster::start("memory-viewer", 1, &[SMALLEST]);
+    cluster.create_topic("t", 1, 1, &[]);
+    let shell = Shell::new(&cluster, None);
+    shell.write("tree.proto", "message Tree { repeated Tree trees = 1; optional int32 a = 2; }");
+    shell.play(&[("highwater schema register t-value tree.proto", "id 1")]);
+    let protobuf = |count| [vec![0, 0, 0, 0, 1, 0], [10, 2, 16, 1].repeat(count)].concat();
+    let json = format!(r#"{{"trees":[{}{{}}]}}"#, r#"{"a":1},"#.repeat(50_000)).into_bytes();
+    let values = [protobuf(5_000), protobuf(100_000), json.clone()];
+    assert!(produce(&mut Connection::open(&cluster.bootstrap()), "t", 0, &values).is_empty());
+
+    let (client, all) = (Client::plain(&cluster.admin(1)), ListRecordsRequest { forward: true, ..newest("t") });
+    let records = client.list(ListRecordsRequest { decode: true, ..all.clone() }).unwrap().records;
+    let problems = records.into_iter().filter_map(|record| Some(record.decoded_value?.problem));
+    assert_eq!(Vec::from_iter(problems.map(|problem| problem.contains("memory"))), [false, true]);
+    let problems = client.list(ListRecordsRequest { filter: "a = 1".into(), ..all }).unwrap().problems;
+    assert!(problems.concat().contains("skipped offset 2"), "{problems:?}");
+    let sent = SendRecordRequest { topic: "t".into(), value: Some(json), ..SendRecordRequest::default() };
+    let refusal = client.send(SendRecordRequest { value_subject: "t-value".into(), ..sent }).unwrap_err();
+    assert!(refusal.message().contains("memory"), "{refusal}");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn pending_schedules_leave_share_groups_their_memory() {
+    let cluster = Cluster::start("memory-schedules", 1, &[SMALLEST]);
+    cluster.create_topic("t", 200, 1, &[]);
+    cluster.create_topic("later", 200, 1, &["highwater.schedule.target=t"]);
+    let mut batch = BatchBuilder::new();
+    for _ in 0..1_000 {
+        batch.append(wall_ms(), None, None, &[("highwater.deliver.after", Some(b"86400000"))]);
+    }
+    let row = PartitionProduceData::default().with_records(batch.build().ok());
+    let rows = (0..200).map(|index| row.clone().with_index(index)).collect();
+    let topic = TopicProduceData::default().with_name(text("later")).with_partition_data(rows);
+    for rows in topic.partition_data.chunks(20) {
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000);
+        let response =
+            send(&cluster, 9, &request.with_topic_data(vec![topic.clone().with_partition_data(rows.to_vec())]));
+        assert!(response.responses[0].partition_responses.iter().all(|row| row.error_code == 0));
+    }
+    let of_queues = |name| metrics::sum(&cluster, &[1], &format!(r#"highwater_memory_{name}{{share="queues"}}"#));
+    wait_for("all records are pending, and half of the share is free", DEADLINE, || {
+        let all = metrics::scrape(&cluster, 1)?.into_iter();
+        let pending: f64 =
+            all.filter(|(name, _)| name.starts_with("highwater_schedule_pending")).map(|(_, count)| count).sum();
+        (pending == 200_000.0 && of_queues("used_bytes")? < of_queues("limit_bytes")? / 2.0).then_some(())
+    });
+}
+
+#[test]
+fn a_link_waits_at_a_batch_that_is_too_large_for_the_node() {
+    let source = Cluster::start("memory-link-source", 1, &["highwater.memory.max.bytes=4294967296"]);
+    let here = Cluster::start("memory-link", 1, &[SMALLEST]);
+    source.create_topic("t", 1, 1, &["max.message.bytes=20000000"]);
+    assert!(produce(&mut Connection::open(&source.bootstrap()), "t", 0, &[vec![7; 9 << 20]]).is_empty());
+    create_link(&here, &source.bootstrap(), "old", "t");
+    wait_status(&here, "old", "the link names its obstacle", |status| {
+        status.to_string().contains("give the nodes more")
+    });
 }
