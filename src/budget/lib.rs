@@ -17,12 +17,14 @@
 
 pub mod descriptors;
 pub mod node;
+mod piece;
 mod plan;
 mod pool;
 mod portion;
 mod share;
 
 pub use node::pool;
+pub use piece::Piece;
 pub use pool::{Lease, Pool, Shortage};
 pub use portion::{LeasedBytes, Portion, PortionLease};
 pub use share::{Share, ShareKind};

@@ -6,7 +6,7 @@ use super::{pages, record_tail};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use highwater_budget::node;
+use highwater_budget::{Piece, node};
 use highwater_platform::threads;
 use highwater_proto::admin::{ListRecordsRequest, Record};
 use highwater_records::json::{put, put_headers};
@@ -20,11 +20,6 @@ use tonic::Status;
 /// Returns how many downloads the node holds in memory at a time.
 pub(crate) fn downloads_max() -> usize {
     (node::limit().bytes / (512 << 20)).clamp(1, 4)
-}
-
-/// JSON can take six times the size of its record, and is copied while it is built.
-fn json_record_mib_max() -> usize {
-    (node::limit().bytes / (128 << 20)).min(16)
 }
 
 /// Keeps its place among the downloads until the connection has sent it.
@@ -88,7 +83,7 @@ fn check_length(field: Option<&[u8]>, length: u32) -> Result<(), Status> {
 
 /// Returns the line that `highwater consume -o json` prints, and `highwater produce --json` reads.
 fn as_json(record: &Record) -> Result<Vec<u8>, Status> {
-    let mib_max = json_record_mib_max();
+    let mib_max = (Piece::RecordAsJson.bytes_max() >> 20).min(16);
     if record.headers_cut || record.encoded_len() > mib_max << 20 {
         return Err(Status::failed_precondition(format!(
             "the record has more than {mib_max} MiB, or too many headers; download its value, or use \

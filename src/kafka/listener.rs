@@ -5,6 +5,7 @@ use super::context::{RequestContext, Services};
 use super::handshake::Handshake;
 use super::memory;
 use super::outcome::CloseReason;
+use highwater_budget::Piece;
 use highwater_config::limits::{
     CONNECTIONS_MAX_IDLE, MAX_CONNECTIONS, REQUEST_RECEIVE_TIMEOUT, SOCKET_RECEIVE_BUFFER_BYTES,
     SOCKET_REQUEST_MAX_BYTES,
@@ -55,7 +56,7 @@ pub async fn serve(
     let address = socket.local_addr()?;
     let kafka = &services.config.kafka;
     let idle = kafka.get(CONNECTIONS_MAX_IDLE);
-    let affordable = || SOCKET_REQUEST_MAX_BYTES.default().min(memory::piece_bytes_max());
+    let affordable = || SOCKET_REQUEST_MAX_BYTES.default().min(Piece::Message.bytes_max());
     let size_max = kafka.explicit(SOCKET_REQUEST_MAX_BYTES).unwrap_or_else(affordable);
     let frames = FrameLimits {
         size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { size_max },

@@ -121,11 +121,6 @@ pub(crate) async fn shortage(pool: &Pool, interval: Duration) {
     }
 }
 
-/// Returns the most bytes of one request, and of one decompressed batch. Either is in memory a few times over.
-pub(crate) fn piece_bytes_max() -> usize {
-    node::limit().bytes / 16
-}
-
 /// Returns how many bytes TLS, and the kernel, may keep for a client that does not read.
 pub(crate) fn unsent_bytes_max() -> usize {
     (node::limit().bytes >> 15).clamp(16 << 10, 256 << 10)

@@ -8,7 +8,7 @@ use super::memory::Pools;
 use super::producer_owners::ProducerOwners;
 use super::slow_log::SlowLog;
 use highwater_budget::descriptors::DescriptorShares;
-use highwater_budget::{Share, node, pool};
+use highwater_budget::{Piece, Share, pool};
 use highwater_config::limits::{FETCH_SESSIONS_MAX, SOCKET_REQUEST_MAX_BYTES};
 use highwater_config::node::NodeConfig;
 use highwater_config::storage::CATCH_UP_RATE_MIN;
@@ -33,8 +33,6 @@ const REPLICA_SESSION_PARTITIONS_MAX: usize = 4_000_000;
 const TRANSACTION_SEARCHES_MAX: usize = 2;
 /// A small node lets fewer threads decompress at a time, so that each has room for a usual batch.
 const RECORD_THREAD_BYTES_MIN: usize = 6 << 20;
-/// The node's memory divided by its largest batch. Each fetcher and each reading thread may hold one beyond its share.
-const BATCHES_PER_NODE: usize = 50;
 
 pub struct KafkaState {
     pub(crate) client_pools: Pools,
@@ -77,7 +75,7 @@ impl KafkaState {
             broker_pools: Pools::of_node(true),
             batch_bytes_max: match config.kafka.explicit(SOCKET_REQUEST_MAX_BYTES) {
                 Some(_) => usize::MAX,
-                None => node::limit().bytes / BATCHES_PER_NODE,
+                None => Piece::StoredBatch.bytes_max(),
             },
             places: ConnectionPlaces::new(DescriptorShares::of_node().clients, pool(Share::Connections).clone()),
             transaction_searches: Arc::new(Semaphore::new(TRANSACTION_SEARCHES_MAX)),

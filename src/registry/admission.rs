@@ -3,21 +3,18 @@
 use super::error::{ErrorKind, Outcome};
 use super::names::context_of;
 use super::view::{Found, Shown, View};
-use highwater_budget::node;
+use highwater_budget::Piece;
 use highwater_schema::Schema;
 use highwater_text::words::size;
 
-/// Parsing a new schema may take this fraction of the node's memory. Each thread and the cache may hold two.
-const SCHEMA_FRACTION: usize = 16;
-
 pub(crate) fn check_new(parsing_bytes: usize) -> Outcome<()> {
-    if parsing_bytes <= node::limit().bytes / SCHEMA_FRACTION {
+    if parsing_bytes <= Piece::NewSchema.bytes_max() {
         return Ok(());
     }
     Err(ErrorKind::TooLarge.because(format!(
         "The schema with its references needs nodes with {} of memory. Give the nodes more, or use fewer fields or \
          references.",
-        size((parsing_bytes * SCHEMA_FRACTION) as u64)
+        size(Piece::NewSchema.node_bytes_for(parsing_bytes) as u64)
     )))
 }
 

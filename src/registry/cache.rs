@@ -2,7 +2,7 @@
 
 use super::content::Content;
 use super::error::Outcome;
-use highwater_budget::{Lease, Pool, Portion, PortionLease, Share, node};
+use highwater_budget::{Lease, Piece, Pool, Portion, PortionLease, Share};
 use highwater_platform::clock;
 use highwater_proto::metadata::StoredSchema;
 use highwater_schema::Schema;
@@ -20,10 +20,6 @@ const ENTRY_BYTES: usize = 256;
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 /// A smaller value is read without a lease. Its tree has at most a few MiB.
 const LEASED_VALUE_BYTES_MIN: usize = 8 << 10;
-/// The tree of one value may take this fraction of the node's memory.
-const VALUE_FRACTION: usize = 6;
-/// Parsing may take this fraction of it. Only a schema that was copied, or that a larger node accepted, comes near.
-const STORED_SCHEMA_FRACTION: usize = 4;
 
 pub(crate) struct Cache {
     contents: Generations<Arc<Content>>,
@@ -47,7 +43,7 @@ impl Cache {
     /// Parses a schema without keeping it. Blocks until its memory is free.
     pub(crate) fn parse(&self, format: Format, text: &str, imports: &[Import]) -> Result<Schema, Flaw> {
         let bytes = Schema::parsing_bytes(format, text, imports);
-        if bytes > node::limit().bytes / STORED_SCHEMA_FRACTION {
+        if bytes > Piece::StoredSchema.bytes_max() {
             return Err(Flaw::new("it is too large for this node's memory; give the node more"));
         }
         let _memory = self.parsing.lease_blocking(bytes);
@@ -63,7 +59,7 @@ impl Cache {
     ) -> Result<Option<PortionLease>, String> {
         match if value.len() < LEASED_VALUE_BYTES_MIN { 0 } else { estimate() } {
             0 => Ok(None),
-            bytes if bytes <= node::limit().bytes / VALUE_FRACTION => Ok(Some(self.parsing.lease_blocking(bytes))),
+            bytes if bytes <= Piece::DecodedValue.bytes_max() => Ok(Some(self.parsing.lease_blocking(bytes))),
             _ => Err("it has too many values for this node's memory; split it, or give the node more".into()),
         }
     }

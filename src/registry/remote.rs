@@ -6,6 +6,7 @@ use super::names::{ALL_CONTEXTS, context_named, context_of, is_context, qualifie
 use super::settings::{Config, Mode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use highwater_budget::Piece;
 use highwater_config::properties;
 use highwater_platform::disk;
 use highwater_platform::http::{Session, SessionTls};
@@ -269,9 +270,9 @@ impl Remote {
     }
 }
 
-/// Returns how many bytes of another registry's versions may be held. That is at most an eighth of a node's memory.
+/// Returns how many bytes of another registry's versions may be held.
 pub fn text_bytes_max() -> usize {
-    TEXT_BYTES_MAX.min(highwater_budget::node::limit().bytes / 8)
+    TEXT_BYTES_MAX.min(Piece::RemoteSchemas.bytes_max())
 }
 
 /// Adds a version, and takes the bytes of a new one from `room`.

@@ -1,7 +1,7 @@
 //! A checked request for a page of records.
 
 use super::filter::Filter;
-use highwater_budget::node;
+use highwater_budget::Piece;
 use highwater_proto::admin::ListRecordsRequest;
 use highwater_records::record::Record;
 use highwater_registry::readable::Decoded;
@@ -12,8 +12,6 @@ use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeMap;
 use tonic::Status;
 
-/// The tree of a filtered key or value may take this fraction of the node's memory.
-const TREE_FRACTION: usize = 16;
 const LIMIT_DEFAULT: u32 = 50;
 const LIMIT_MAX: u32 = 1_000;
 const FIELD_BYTES_DEFAULT: u32 = 16 << 10;
@@ -109,7 +107,7 @@ impl Query {
         // A part that is only text counts as a string.
         let json = |decoded: &Option<String>, part| {
             let text = decoded.as_deref().or_else(|| str::from_utf8(bytes_of(record, part)?).ok())?;
-            fits.set(fits.get() && Json::tree_bytes(text.as_bytes()) <= node::limit().bytes / TREE_FRACTION);
+            fits.set(fits.get() && Json::tree_bytes(text.as_bytes()) <= Piece::FilteredValue.bytes_max());
             fits.get().then(|| Json::parse(text).unwrap_or_else(|_| Json::Text(text.to_string())))
         };
         let matches = self.search.as_ref().is_none_or(has_text)

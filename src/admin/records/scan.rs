@@ -4,7 +4,7 @@
 use super::message;
 use super::page::Page;
 use super::query::Query;
-use highwater_budget::node;
+use highwater_budget::Piece;
 use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_platform::clock;
 use highwater_records::batch::{self, BatchAt, BatchHeader};
@@ -158,7 +158,7 @@ impl Scan<'_> {
         if stored != computed {
             return Err(RecordError::BadCrc { stored, computed });
         }
-        let (records, _memory) = leased::open(batch, BATCH_BYTES_MAX.min(node::limit().bytes / 8))?;
+        let (records, _memory) = leased::open(batch, BATCH_BYTES_MAX.min(Piece::OpenedBatch.bytes_max()))?;
         // A batch may hold millions of records. One more than a page of them is enough to find where to stop.
         let mut found: VecDeque<Record<'_>> = VecDeque::new();
         for record in &records {

@@ -7,11 +7,11 @@
 //! A request that waits stays in the socket, so TCP slows its client. A whole frame is leased at once, because
 //! connections with half a frame each would wait for each other.
 
-use crate::memory::{COVERED_BYTES, LITTLE_BYTES_MAX, Pools, has_slack, is_short, piece_bytes_max};
+use crate::memory::{COVERED_BYTES, LITTLE_BYTES_MAX, Pools, has_slack, is_short};
 use crate::outcome::CloseReason;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_budget::{Lease, Pool, node};
+use highwater_budget::{Lease, Piece, Pool, node};
 use highwater_wire::apis::*;
 use highwater_wire::codec::{self, Header};
 use highwater_wire::frame::{FrameError, FrameHead, FrameReader};
@@ -195,7 +195,7 @@ impl<R: AsyncRead + Unpin> Intake<R> {
         if bytes <= COVERED_BYTES {
             return Ok(Request { header, body, lease: None });
         }
-        if decoded_bytes > piece_bytes_max() {
+        if decoded_bytes > Piece::Message.bytes_max() {
             pool.refuse();
             return Err(CloseReason::TooManyElements(elements));
         }

@@ -2,6 +2,7 @@
 
 use super::credentials::CredentialsDir;
 use super::error::{SourceError, printable};
+use highwater_budget::Piece;
 use highwater_client::connection::{ClientError, Connection};
 use highwater_client::login::log_in;
 use highwater_client::messages::metadata_of_cluster;
@@ -22,8 +23,6 @@ pub(crate) const METADATA_VERSIONS: RangeInclusive<i16> = 9..=12;
 const CLIENT_ID: &str = "highwater-mirror";
 /// Time for each step of opening a connection.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// One response may take this fraction of the node's memory. A source sends a whole batch, however little was asked for.
-const RESPONSE_FRACTION: usize = 16;
 
 /// The facts that every connection to one source needs.
 pub(crate) struct SourceAccess {
@@ -38,7 +37,8 @@ pub(crate) struct SourceAccess {
 impl SourceAccess {
     pub(crate) async fn open(&self, address: &str) -> Result<Connection, SourceError> {
         let client = self.credentials.load(&self.settings).await?;
-        let bytes_max = highwater_budget::node::limit().bytes / RESPONSE_FRACTION;
+        // A source sends a whole batch, however little was asked for.
+        let bytes_max = Piece::Message.bytes_max();
         let mut connection =
             Connection::open_bounded(&client.kafka_connector, address, CLIENT_ID, STEP_TIMEOUT, bytes_max).await?;
         connection.negotiate(STEP_TIMEOUT).await.map_err(|error| {

@@ -3,6 +3,7 @@
 //! Equal batches differ only in their leader epochs. Each cluster compacts by itself, so batches of a compacted topic
 //! may lack records on either side. Their remaining records are compared one by one.
 
+use highwater_budget::Piece;
 use highwater_ids::Offset;
 use highwater_records::batch::{self, BatchHeader, PREFIX_BYTES};
 use highwater_records::error::RecordError;
@@ -108,7 +109,7 @@ fn compare_batch(
         }
         let unreadable = |error: RecordError| differs(&format!("the batches differ, and one cannot be read: {error}"));
         let both = |bound: usize| Ok((open(theirs, bound / 2)?, open(ours, bound / 2)?));
-        let bytes_max = 2 * DECOMPRESSED_BYTES_MAX.min(highwater_budget::node::limit().bytes / 8);
+        let bytes_max = 2 * DECOMPRESSED_BYTES_MAX.min(Piece::OpenedBatch.bytes_max());
         let opened = leased::within_budget(their_bytes.len() + bytes.len(), bytes_max, both);
         let ((theirs, ours), _memory) = opened.map_err(unreadable)?;
         let mut our_records = ours.iter().flat_map(Records::iter).peekable();

@@ -6,10 +6,10 @@ use crate::authorize::verdict;
 use crate::context::RequestContext;
 use crate::error_counts::count_errors;
 use crate::errors::Code;
-use crate::memory::piece_bytes_max;
 use crate::repeated::first_of_each;
 use crate::wording::responses::KafkaWording;
 use bytes::{BufMut, Bytes};
+use highwater_budget::Piece;
 use highwater_wire::apis::DESCRIBE_CONFIGS;
 use highwater_wire::codec::CodecError;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -36,7 +36,7 @@ pub(crate) async fn build(
             verdict::answer(context, step, |step| describe::handle(context, step)).await.in_kafkas_words();
         let mut encoded = Vec::new();
         for row in &mut response.results {
-            if bytes > piece_bytes_max().min(1 << 30) && row.error_code == 0 {
+            if bytes > Piece::Message.bytes_max().min(1 << 30) && row.error_code == 0 {
                 (row.configs, row.error_code) = (Vec::new(), Code::InvalidRequest.code());
                 row.error_message = Some(StrBytes::from_static_str(TOO_LARGE));
             }

@@ -4,9 +4,8 @@
 //! again with a higher one if a batch exceeds it.
 
 use crate::context::RequestContext;
-use crate::memory::piece_bytes_max;
 use crate::throttle::{Meter, charged};
-use highwater_budget::{Share, pool};
+use highwater_budget::{Piece, Share, pool};
 use highwater_platform::threads;
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ pub(super) async fn run<T: Send + 'static>(
     is_too_large: impl Fn(&T) -> bool,
 ) -> Vec<T> {
     let (state, memory, work) = (&context.services.state, pool(Share::Decoding), Arc::new(work));
-    let largest = piece_bytes_max() / copies * USUAL_COPIES;
+    let largest = Piece::Message.bytes_max() / copies * USUAL_COPIES;
     let mut bound = (memory.limit() / (state.record_threads_max + 1) / copies).min(largest);
     loop {
         let permit = state.record_threads.clone().acquire_owned().await;

@@ -9,8 +9,8 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{submit_valid, timeout};
-use crate::memory::piece_bytes_max;
 use crate::names::{QUORUM_TOPIC, text, topic_name};
+use highwater_budget::Piece;
 use highwater_config::general::DELETE_TOPIC_ENABLE;
 use highwater_config::topic;
 use highwater_ids::*;
@@ -81,7 +81,7 @@ pub(crate) async fn create(
         let mut row = created(context.version, &topic.name, result, |replicas| {
             config_view::of_new_topic(&set.clone().collect(), &layers, replicas)
         });
-        if number >= piece_bytes_max() / CONFIGS_BYTES && row.configs.is_some() {
+        if number >= Piece::Message.bytes_max() / CONFIGS_BYTES && row.configs.is_some() {
             // The topic is created all the same.
             (row.configs, row.topic_config_error_code) = (Some(Vec::new()), Code::MessageTooLarge.code());
         }
