@@ -1,7 +1,7 @@
 //! Tiered storage, queues, the schema listener and the admin port on the smallest node.
 
 use crate::groups::limits::{send, text};
-use crate::mirror::support::{create_link, wait_status};
+use crate::mirror::support::{copied, create_link, named, wait_status, write};
 use crate::records::client::{Client, newest};
 use crate::schemas::shell::Shell;
 use crate::security::fixture::{Connection, Nodes, fetch_request, produce_request};
@@ -231,13 +231,36 @@ fn pending_schedules_leave_share_groups_their_memory() {
 }
 
 #[test]
-fn a_link_waits_at_a_batch_that_is_too_large_for_the_node() {
+fn a_batch_that_is_too_large_for_the_node_holds_up_only_its_partition_of_a_link() {
     let source = Cluster::start("memory-link-source", 1, &["highwater.memory.max.bytes=4294967296"]);
     let here = Cluster::start("memory-link", 1, &[SMALLEST]);
-    source.create_topic("t", 1, 1, &["max.message.bytes=20000000"]);
-    assert!(produce(&mut Connection::open(&source.bootstrap()), "t", 0, &[vec![7; 9 << 20]]).is_empty());
-    create_link(&here, &source.bootstrap(), "old", "t");
-    wait_status(&here, "old", "the link names its obstacle", |status| {
-        status.to_string().contains("give the nodes more")
-    });
+    source.create_topic("small", 8, 1, &[]);
+    for topic in ["a", "b"] {
+        source.create_topic(topic, 1, 1, &["max.message.bytes=20000000"]);
+        assert!(produce(&mut Connection::open(&source.bootstrap()), topic, 0, &[vec![7; 9 << 20]]).is_empty());
+    }
+    create_link(&here, &source.bootstrap(), "old", "a|b|small");
+    for total in [100, 200] {
+        write(&source, "small", 1..=100);
+        wait_status(&here, "old", "only the large batches wait, and name their obstacle", |status| {
+            let waits = |topic| named(&status["topics"], topic).to_string().contains("give the nodes more");
+            ["a", "b", "small"].map(waits) == [true, true, false] && copied(status, "small") == total
+        });
+    }
+}
+
+#[test]
+fn a_record_that_is_too_large_as_json_downloads_only_as_it_is() {
+    let cluster = Cluster::start("memory-download", 1, &[SMALLEST]);
+    cluster.create_topic("t", 1, 1, &["max.message.bytes=3000000"]);
+    assert!(produce(&mut Connection::open(&cluster.bootstrap()), "t", 0, &[vec![b'x'; 2 << 20]]).is_empty());
+    let download = |part| {
+        let (admin, mut response) = (cluster.admin(1), String::new());
+        let mut stream = TcpStream::connect(&admin).ok()?;
+        let path = format!("/console/download?topic=t&partition=0&offset=0&part={part}");
+        write!(stream, "GET {path} HTTP/1.0\r\nHost: {admin}\r\n\r\n").ok()?;
+        stream.read_to_string(&mut response).ok().map(|_| response)
+    };
+    wait_for("JSON is refused", DEADLINE, || download("json")?.find("more than 1 MiB"));
+    wait_for("the value arrives", DEADLINE, || download("value")?.ends_with(&"x".repeat(2 << 20)).then_some(()));
 }

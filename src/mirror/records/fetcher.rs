@@ -7,7 +7,7 @@ use super::context::{CopyContext, RESPONSE_BYTES_MAX, RESPONSE_COPIES};
 use super::copy::PartitionCopy;
 use super::meter::{Contact, ReadReplica};
 use super::receive::Step;
-use crate::source::client::Source;
+use crate::source::client::{Source, Target};
 use crate::source::connection::FETCH_VERSIONS;
 use crate::source::error::SourceError;
 use crate::source::offsets::{LedPartition, OffsetQuery};
@@ -18,9 +18,10 @@ use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, threads};
 use highwater_wire::error_code::ErrorCode;
-use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_request::FetchPartition;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -36,6 +37,8 @@ const RESPONSE_TIME: Duration = Duration::from_secs(2);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The pause of a partition whose next batch is too large. Each try breaks the connection of the other partitions.
+const TOO_LARGE_PAUSE: Duration = Duration::from_secs(5 * 60);
 /// The longest throttle time of the source that is obeyed in one piece.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
@@ -130,6 +133,9 @@ impl Fetcher {
                     assignments.mark_changed();
                 }
             } else if let Err(error) = self.fetch(wait).await {
+                if let SourceError::TooLarge { .. } = error {
+                    self.set_aside_too_large().await;
+                }
                 self.begin_again(&error);
                 sleep(backoff.next_pause()).await;
             } else {
@@ -231,11 +237,9 @@ impl Fetcher {
         };
         let expected_bytes = max_bytes.max(std::mem::take(&mut self.oversized_bytes));
         let memory = self.context.responses.lease(RESPONSE_COPIES * expected_bytes).await;
-        let has_ids = !self.by_id.contains_key(&TopicId::default());
-        let versions = if has_ids { FETCH_VERSIONS } else { 12..=12 };
+        let versions = self.versions();
         let request = |version| {
-            let topic = |_, wanted: &Wanted| fetch_topic(version, &wanted.topic, wanted.source_topic_id.0);
-            let request = self.session.next_request(topic, encode).with_min_bytes(1).with_max_bytes(max_bytes as i32);
+            let request = next_request(&mut self.session, version).with_max_bytes(max_bytes as i32);
             request.with_max_wait_ms(wait.as_millis() as i32)
         };
         let began = clock::now();
@@ -266,6 +270,31 @@ impl Fetcher {
             sleep(pause).await;
         }
         Ok(())
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        if self.by_id.contains_key(&TopicId::default()) { 12..=12 } else { FETCH_VERSIONS }
+    }
+
+    /// Asks for the next batch of each lagging partition alone, because a refused response does not name its partition.
+    async fn set_aside_too_large(&mut self) {
+        for (id, Assigned { copy, .. }) in self.assigned.clone() {
+            let source_end = copy.meter.lock().source_end;
+            let Some(wanted) = self.session.get(id).filter(|wanted| Some(wanted.offset) < source_end) else { continue };
+            let request = |version| {
+                let mut alone = FetchSession::default();
+                alone.insert(id, wanted.clone());
+                next_request(&mut alone, version).with_session_epoch(-1).with_max_bytes(1)
+            };
+            match self.source.call_with(Target::Broker(self.broker), self.versions(), request).await {
+                Ok(_) => {}
+                Err(error @ SourceError::TooLarge { .. }) => {
+                    copy.note_error(&error);
+                    self.follow(id, Step::Locate(TOO_LARGE_PAUSE));
+                }
+                Err(_) => return,
+            }
+        }
     }
 
     /// Appends the records of a response, and returns their size. Without `is_news`, an empty response says nothing.
@@ -371,7 +400,8 @@ impl Fetcher {
         self.connection = None;
         self.session.restart();
         self.response_bytes = (self.response_bytes / 4).clamp(FIRST_RESPONSE_BYTES / 16, FIRST_RESPONSE_BYTES);
-        let all: Vec<TopicPartition> = self.assigned.keys().copied().collect();
+        let is_aside = |id| self.waiting.get(id).is_some_and(|(_, step)| *step == Step::Locate(TOO_LARGE_PAUSE));
+        let all: Vec<TopicPartition> = self.assigned.keys().filter(|id| !is_aside(*id)).copied().collect();
         all.into_iter().for_each(|id| self.retry(id, error));
     }
 }
@@ -380,6 +410,11 @@ impl Drop for Fetcher {
     fn drop(&mut self) {
         self.context.fetchers.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+fn next_request(session: &mut FetchSession<Wanted>, version: i16) -> FetchRequest {
+    let topic = |_, wanted: &Wanted| fetch_topic(version, &wanted.topic, wanted.source_topic_id.0);
+    session.next_request(topic, encode).with_min_bytes(1)
 }
 
 fn encode(wanted: &Wanted) -> FetchPartition {

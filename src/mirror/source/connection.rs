@@ -81,10 +81,7 @@ impl SourceAccess {
         }
         match connection.call(version, &request(version), timeout).await {
             Err(ClientError::Frame { source: FrameError::TooLarge { length, max }, .. }) => {
-                Err(SourceError::Unsupported(format!(
-                    "the source sent a batch or a list of {length} bytes, and this node takes {max}; that is at most a \
-                     sixteenth of its memory, so give the nodes more"
-                )))
+                Err(SourceError::TooLarge { length, max })
             }
             response => Ok((version, response?)),
         }

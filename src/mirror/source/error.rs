@@ -19,6 +19,11 @@ pub enum SourceError {
     Login(String),
     #[error("{0}")]
     Unsupported(String),
+    #[error(
+        "the source sent a batch or a list of {length} bytes, and this node takes {max}; that is at most a sixteenth of \
+         its memory, so give the nodes more"
+    )]
+    TooLarge { length: usize, max: usize },
     #[error("the source sent a malformed response: {0}")]
     Malformed(String),
     #[error("the cluster at {address} has the id {found}, but the link was created for cluster {expected}")]
