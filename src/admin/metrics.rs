@@ -2,6 +2,7 @@
 
 pub(crate) mod counts;
 mod health;
+mod long_ids;
 mod memory;
 mod mirrors;
 mod queues;
@@ -255,7 +256,11 @@ fn write_groups(page: &Page, gauges: &Gauges) {
 }
 
 fn write_lags(page: &Page, lags: &Lags, lines_max: usize, now_ms: i64) {
-    let (listed, left) = lags.furthest(lines_max);
+    let (mut listed, mut left) = lags.furthest(lines_max);
+    for (_, lag) in long_ids::take_excess(&mut listed, |(group, _)| group) {
+        left.count += 1;
+        left.records = left.records.saturating_add(lag.records.unwrap_or(0));
+    }
     for (group, lag) in listed {
         let partition = lag.partition.partition.to_string();
         let labels = [&**group, &*lag.topic, &*partition];
@@ -269,7 +274,8 @@ fn write_lags(page: &Page, lags: &Lags, lines_max: usize, now_ms: i64) {
     }
     page.set(&names::GROUP_LAG_UNLISTED_PARTITIONS, left.count as u64);
     page.set(&names::GROUP_LAG_UNLISTED_RECORDS, left.records);
-    let (listed, left) = lags.furthest_groups(lines_max, now_ms);
+    let (mut listed, mut left) = lags.furthest_groups(lines_max, now_ms);
+    left.count += long_ids::take_excess(&mut listed, |(group, _)| group).len();
     for (group, total) in listed {
         page.set_with_labels(&names::GROUP_LAG_UNKNOWN_PARTITIONS, [&**group], total.unknown_partitions as u64);
         if let Some(records) = total.records {

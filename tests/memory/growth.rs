@@ -35,6 +35,27 @@ fn the_configs_of_thousands_of_resources_take_little_memory() {
 }
 
 #[test]
+fn long_group_ids_keep_the_metrics_small_and_hide_no_other_group() {
+    let cluster = start("memory-long-ids", &[SMALLEST, "highwater.group.lag.interval.ms=500"]);
+    cluster.create_topic("t", 20, 1, &[]);
+    for group in (0..40).map(|number| format!("{number:04000}")).chain(["short".into()]) {
+        let rows = (0..20).map(|partition| OffsetCommitRequestPartition::default().with_partition_index(partition));
+        let topic = OffsetCommitRequestTopic::default().with_name(text("t")).with_partitions(rows.collect());
+        let request = OffsetCommitRequest::default().with_group_id(text(&group)).with_topics(vec![topic]);
+        assert_eq!(send(&cluster, 5, &request).topics[0].partitions[0].error_code, 0);
+    }
+    let samples = wait_for("each partition is listed or counted", DEADLINE, || {
+        let samples = metrics::scrape(&cluster, 1)?;
+        let listed = samples.keys().filter(|name| name.starts_with("highwater_group_lag_records{")).count();
+        (listed as f64 + samples["highwater_group_lag_unlisted_partitions"] == 820.0).then_some(samples)
+    });
+    let bytes: usize = samples.keys().map(String::len).sum();
+    assert!(bytes < 1 << 20, "the page has {bytes} bytes");
+    let of_short = samples.keys().filter(|name| name.starts_with(r#"highwater_group_lag_records{group="short""#));
+    assert_eq!(of_short.count(), 20);
+}
+
+#[test]
 fn groups_get_the_partitions_of_a_new_topic_as_memory_allows() {
     let cluster = start("memory-assignments", &[SMALLEST]);
     let beat = |request: &mut ConsumerGroupHeartbeatRequest| {

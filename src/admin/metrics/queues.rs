@@ -1,5 +1,6 @@
 //! The metrics of share groups and schedule topics, for the partitions that this node leads.
 
+use super::long_ids;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use highwater_share::manager::Shares;
@@ -24,11 +25,13 @@ pub(crate) fn write(page: &Page, shares: Option<&Shares>, image: &Image, partiti
     let blocked = all.iter().filter(|led| led.dead_letter_error.is_some());
     page.set(&names::SHARE_DEAD_LETTERS_BLOCKED, blocked.map(|led| led.archiving).sum());
     page.set(&names::SHARE_STALLED, all.iter().filter(|led| led.is_stalled).count() as u64);
-    page.set(&names::SHARE_UNLISTED_PARTITIONS, all.len().saturating_sub(partitions_max) as u64);
     all.sort_by_cached_key(|led| {
         (Reverse(led.waiting + led.locked + led.deferred + led.blocked), led.group.clone(), led.partition)
     });
-    for led in all.iter().take(partitions_max) {
+    let mut listed = Vec::from_iter(all.iter().take(partitions_max));
+    long_ids::take_excess(&mut listed, |led| &led.group);
+    page.set(&names::SHARE_UNLISTED_PARTITIONS, (all.len() - listed.len()) as u64);
+    for led in listed {
         let partition = led.partition.partition.to_string();
         let labels = [&*led.group, &*led.topic, &*partition];
         // The leader does not know whether an empty group was reset. A missing line is better than a wrong one.
