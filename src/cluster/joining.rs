@@ -23,7 +23,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 
 /// Tells the controller this node's address, at each start. So the cluster follows a node that moved, and readmits one
-/// that was removed while it was away. Ends when the controller has accepted the address.
+/// that was removed while it was away. Ends once the address is committed.
 pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: watch::Receiver<bool>) {
     let mut report = WaitLogger::default();
     loop {
@@ -42,11 +42,24 @@ pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: wa
             told = join(&node, &config, via) => told,
         };
         match told {
-            Ok(_) => return,
+            Ok(_) if is_committed_member(&node, &config.cluster_listener.advertised).await => return,
+            Ok(_) => {}
             Err(why) => report.log_reason(&format!("cannot tell the controller this node's address: {why}")),
         }
         tokio::time::sleep(ANNOUNCE_EVERY).await;
     }
+}
+
+/// A deposed controller accepts a node on the strength of an entry that is never committed, so its word is not enough.
+async fn is_committed_member(node: &ClusterMember, address: &str) -> bool {
+    let status = node.quorum.status();
+    if !status.members.iter().any(|member| member.node == node.me && member.address == address) {
+        return false;
+    }
+    if status.applied < status.last_log_index {
+        tokio::time::sleep(ANNOUNCE_EVERY).await;
+    }
+    node.quorum.status().applied >= status.last_log_index
 }
 
 /// Asks one member after another to join, and follows their hints to the controller.
