@@ -13,6 +13,7 @@ mod compaction;
 mod config_round_trip;
 mod console;
 mod containers;
+mod crossings;
 mod damage;
 mod dev;
 mod disk;

@@ -1,0 +1,2 @@
+//! Stories in which two features meet, such as a recovery and a link.
+
