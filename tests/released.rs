@@ -10,7 +10,7 @@ mod format_two;
 mod jobs;
 mod layout;
 mod levels;
-mod rollback;
+pub mod rollback;
 mod schemas;
 mod story;
 mod surface;

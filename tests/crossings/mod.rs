@@ -1,2 +1,3 @@
 //! Stories in which two features meet, such as a recovery and a link.
 
+mod table;

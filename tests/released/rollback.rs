@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// `.ci/released` builds it.
-const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.5.0");
+pub const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.5.0");
 const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 

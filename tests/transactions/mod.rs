@@ -11,7 +11,7 @@
 
 mod bad_input;
 mod deposed;
-mod librdkafka;
+pub mod librdkafka;
 mod limits;
 mod offset_versions;
 pub mod raw_producer;
