@@ -3,7 +3,7 @@
 use highwater_group::error::GroupError;
 use highwater_log::error::AppendError;
 use highwater_metadata::command::MetadataError;
-use highwater_metadata::history::HistoryGone;
+use highwater_metadata::event_history::HistoryGone;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::{IntentError, SubmitError};

@@ -103,6 +103,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::DeleteTopics { .. }
         | Intent::ChangeGroups(_)
         | Intent::ChangeSchemas(_)
+        | Intent::ChangeHistory(_)
         | Intent::CreateMirrorTopics { .. }
         | Intent::GrowMirrorTopics { .. }
         | Intent::CommitTier { .. }

@@ -67,6 +67,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
         | Intent::ChangeSchemas(_)
+        | Intent::ChangeHistory(_)
         | Intent::ChangeVoters(_)) => vec![whole],
     }
 }

@@ -21,7 +21,7 @@ use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent,
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
-use highwater_proto::metadata::{SchemasChange, change};
+use highwater_proto::metadata::{HistoryChange, SchemasChange, change};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -189,6 +189,12 @@ impl Controller {
                 let (index, answer) = self.propose(Command::ChangeBucket(change)).await?;
                 let result = if let Answer::Refused(error) = answer { Err(error.into()) } else { Ok(()) };
                 Ok((index, IntentAnswer::Results(vec![result])))
+            }
+            Intent::ChangeHistory(encoded) => {
+                let change =
+                    HistoryChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                let (index, answer) = self.propose(Command::from(change::Kind::History(change))).await?;
+                Ok((index, one_result(answer)))
             }
             Intent::ChangeSchemas(encoded) => {
                 let change =

@@ -1,111 +1,147 @@
-//! The kept history of events, for Watch: resumable from a Raft index, bounded.
+//! The history of each partition: the places where its log lost records and gave their offsets to new ones.
+//!
+//! ```text
+//! a recovery, a restore, a reversal's cut ──────────────────────────→ a fork with its offset ─┐
+//! an unclean election, a lost page cache ─→ an open fork ─→ the leader's report ─→ its offset ─┤
+//! Image::position ─→ a holder stores the Position ─→ Image::continuity ←───────────────────────┘
+//! ```
+//!
+//! The questions are in `image/forks.rs`, and docs/internals/history.md has the rules.
 
-use super::encoding::encoded_size;
-use super::event::{Event, IndexedEvent};
-use highwater_ids::RaftIndex;
-use std::collections::VecDeque;
+use crate::encoding::CodecError;
+use crate::share_state::{key_of, partition_of};
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_proto::metadata::{HistorySection, StoredFork};
+use imbl::{OrdMap, OrdSet};
+use prost::Message;
 
-/// The most events that are kept.
-const EVENTS_MAX: usize = 16_384;
+pub use highwater_proto::metadata::{ForkReport, HistoryChange, ProgressReport};
 
-/// The requested index is older than the oldest event that is kept.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("events before index {oldest} are gone; resume from {oldest}")]
-pub struct HistoryGone {
-    pub oldest: RaftIndex,
+/// The most forks of one partition. Beyond that, neighbours are merged.
+const FORKS_MAX: usize = 16;
+
+/// The claim to have seen the records below `offset`, as the log had them in `epoch`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    pub partition: TopicPartition,
+    /// A leader epoch of this cluster. One of a mirror's source says nothing about the forks here.
+    pub epoch: LeaderEpoch,
+    /// One past the last record. To ask about a single record, add 1 to its offset.
+    pub offset: Offset,
 }
 
-/// The newest events, within [`EVENTS_MAX`] and a number of bytes.
-///
-/// Invariant: `events` is ordered by index, and every event after `complete_from` is in it.
-pub(crate) struct History {
-    events: VecDeque<IndexedEvent>,
-    complete_from: RaftIndex,
-    pub bytes: usize,
-    bytes_max: usize,
+/// Tells whether the records below a position are still the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Continuity {
+    Same,
+    /// Only the records below this offset are the same. It is lower than the position.
+    PartsAt(Offset),
+    /// A fork is open. Ask again: it closes as soon as the partition has a leader.
+    Undecided,
+    /// The partition does not exist. A topic with its name is another one.
+    OtherTopic,
+}
+
+/// In `epoch` the log went on at `offset`. Records that were seen there or above in earlier epochs may be gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fork {
+    pub epoch: LeaderEpoch,
+    /// `None` while the fork is open, because no leader has reported it.
+    pub offset: Option<Offset>,
+}
+
+/// The image's section with the forks. It is empty below feature level 6.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct History {
+    /// Invariant: each list has 1 to [`FORKS_MAX`] forks, whose epochs rise.
+    pub(crate) forks: OrdMap<TopicPartition, Vec<Fork>>,
+    /// The partitions with an open fork. Derived from `forks`.
+    open: OrdSet<TopicPartition>,
+    /// The groups whose partition of `__consumer_offsets` has lost records, each with the time at which the group went
+    /// on, or 0. Bound: the groups of the image.
+    pub lost_progress: OrdMap<String, i64>,
 }
 
 impl History {
-    pub(crate) fn new(bytes_max: usize) -> History {
-        History { events: VecDeque::new(), complete_from: RaftIndex(0), bytes: 0, bytes_max }
+    /// Returns the partitions and epochs of the forks that wait for a leader's report.
+    pub fn open_forks(&self) -> impl Iterator<Item = (TopicPartition, LeaderEpoch)> + '_ {
+        self.open.iter().flat_map(move |id| {
+            self.of(*id).iter().filter(|fork| fork.offset.is_none()).map(move |fork| (*id, fork.epoch))
+        })
     }
 
-    /// Events after `index`.
-    pub(crate) fn since(&self, index: RaftIndex) -> Result<Vec<IndexedEvent>, HistoryGone> {
-        if index < self.complete_from {
-            return Err(HistoryGone { oldest: self.complete_from });
+    pub(crate) fn of(&self, id: TopicPartition) -> &[Fork] {
+        self.forks.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Adds a fork. Of two offsets for one epoch, the lower one counts.
+    pub(crate) fn add(&mut self, id: TopicPartition, fork: Fork) {
+        let mut forks = self.of(id).to_vec();
+        match forks.binary_search_by_key(&fork.epoch, |known| known.epoch) {
+            Ok(at) => forks[at].offset = forks[at].offset.into_iter().chain(fork.offset).min(),
+            Err(at) => forks.insert(at, fork),
         }
-        let first = self.events.partition_point(|event| event.index <= index);
-        Ok(self.events.range(first..).cloned().collect())
-    }
-
-    /// The kept events that `is_wanted` accepts.
-    pub(crate) fn matching(&self, is_wanted: fn(&Event) -> bool) -> Vec<IndexedEvent> {
-        self.events.iter().filter(|kept| is_wanted(&kept.event)).cloned().collect()
-    }
-
-    pub(super) fn push(&mut self, event: IndexedEvent) {
-        self.bytes += bytes_of(&event);
-        while (self.events.len() == EVENTS_MAX || self.bytes > self.bytes_max)
-            && let Some(gone) = self.events.pop_front()
-        {
-            self.complete_from = self.complete_from.max(gone.index);
-            self.bytes -= bytes_of(&gone);
+        if forks.len() > FORKS_MAX {
+            merge_nearest(&mut forks);
         }
-        self.events.push_back(event);
+        if forks.iter().any(|fork| fork.offset.is_none()) {
+            self.open.insert(id);
+        } else {
+            self.open.remove(&id);
+        }
+        forks.shrink_to_fit();
+        self.forks.insert(id, forks);
     }
 
-    /// Starts anew after a snapshot, because the events that led to it are not known.
-    pub(super) fn restart_at(&mut self, index: RaftIndex) {
-        *self = History { complete_from: index, ..History::new(self.bytes_max) };
+    /// Closes the open fork of `epoch`. The leader's records of earlier epochs end at `end`, with one of `last_epoch`.
+    pub(crate) fn close(&mut self, id: TopicPartition, epoch: LeaderEpoch, (last_epoch, end): (LeaderEpoch, Offset)) {
+        if self.of(id).contains(&Fork { epoch, offset: None }) {
+            // A log that has missed a fork brings the records back that were replaced there.
+            let missed = self.of(id).iter().filter(|fork| last_epoch < fork.epoch && fork.epoch < epoch);
+            let offset = missed.filter_map(|fork| fork.offset).fold(end, Offset::min);
+            self.add(id, Fork { epoch, offset: Some(offset) });
+        }
+    }
+
+    pub(crate) fn forget(&mut self, id: TopicPartition) {
+        if self.forks.contains_key(&id) {
+            self.forks.remove(&id);
+            self.open.remove(&id);
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let forks = self.forks.iter().flat_map(|(id, forks)| {
+            forks.iter().map(move |fork| StoredFork {
+                partition: Some(key_of(*id)),
+                epoch: fork.epoch.0,
+                offset: fork.offset.map(|offset| offset.0),
+            })
+        });
+        let lost_progress = self.lost_progress.clone().into_iter().collect();
+        HistorySection { forks: forks.collect(), lost_progress }.encode_to_vec()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<History, CodecError> {
+        let section = HistorySection::decode(bytes).map_err(|error| CodecError::Malformed(error.to_string()))?;
+        let mut history = History { lost_progress: section.lost_progress.into_iter().collect(), ..History::default() };
+        for fork in section.forks {
+            let id = partition_of(&fork.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("a fork names no partition".to_string()))?;
+            history.add(id, Fork { epoch: LeaderEpoch(fork.epoch), offset: fork.offset.map(Offset) });
+        }
+        Ok(history)
     }
 }
 
-fn bytes_of(indexed: &IndexedEvent) -> usize {
-    size_of::<IndexedEvent>() + encoded_size(&indexed.event).unwrap_or_default() as usize
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::event::Event;
-
-    fn event(index: u64) -> IndexedEvent {
-        let event = Event::FeatureFinalized { name: index.to_string(), level: 0 };
-        IndexedEvent { index: RaftIndex(index), at_ms: None, event }
-    }
-
-    #[test]
-    fn resumes_after_an_index() {
-        let mut history = History::new(usize::MAX);
-        for index in [3, 3, 5] {
-            history.push(event(index));
-        }
-        assert_eq!(history.since(RaftIndex(0)).map(|e| e.len()), Ok(3));
-        assert_eq!(history.since(RaftIndex(3)), Ok(vec![event(5)]));
-        assert_eq!(history.since(RaftIndex(9)), Ok(vec![]));
-    }
-
-    #[test]
-    fn says_what_is_gone() {
-        let mut history = History::new(usize::MAX);
-        let count = EVENTS_MAX as u64;
-        (1..=count + 10).for_each(|index| history.push(event(index)));
-        assert_eq!(history.since(RaftIndex(9)), Err(HistoryGone { oldest: RaftIndex(10) }));
-        assert_eq!(history.since(RaftIndex(10)).map(|e| e.len()), Ok(EVENTS_MAX));
-
-        history.restart_at(RaftIndex(count + 50));
-        assert_eq!(history.since(RaftIndex(count)), Err(HistoryGone { oldest: RaftIndex(count + 50) }));
-        assert_eq!(history.since(RaftIndex(count + 50)), Ok(vec![]));
-    }
-
-    #[test]
-    fn long_names_leave_room_for_fewer_events() {
-        let mut history = History::new(100_000);
-        for index in 1..=10 {
-            let event = Event::GroupChanged { group: "g".repeat(30_000), generation: 1, members: 1 };
-            history.push(IndexedEvent { index: RaftIndex(index), at_ms: None, event });
-        }
-        assert_eq!(history.since(RaftIndex(0)), Err(HistoryGone { oldest: RaftIndex(7) }));
-    }
+/// Merges the two neighbours for which that repeats the fewest records. They keep the later epoch and the lower offset,
+/// so no position skips a record. An open fork counts as one at offset 0.
+fn merge_nearest(forks: &mut Vec<Fork>) {
+    let repeated = |at: &usize| match (forks[*at].offset, forks[at + 1].offset) {
+        (Some(earlier), Some(later)) => later.0.saturating_sub(earlier.0),
+        _ => i64::MAX,
+    };
+    let at = (0..forks.len() - 1).min_by_key(repeated).unwrap_or(0);
+    let earlier = forks.remove(at);
+    forks[at].offset = Some(earlier.offset.min(forks[at].offset).unwrap_or(Offset::ZERO));
 }

@@ -15,6 +15,8 @@ use super::tier_change::TierChange;
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
 use highwater_ids::*;
+use highwater_proto::metadata::HistoryChange;
+use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -137,6 +139,14 @@ pub enum Intent {
     Upgrade(UpgradeRequest),
     /// An encoded `SchemasChange`. Answers one result. Known since 0.5.0.
     ChangeSchemas(Vec<u8>),
+    /// An encoded `HistoryChange`. The sender finds the outcome in the image. Known since 0.6.0.
+    ChangeHistory(Vec<u8>),
+}
+
+impl From<HistoryChange> for Intent {
+    fn from(change: HistoryChange) -> Intent {
+        Intent::ChangeHistory(change.encode_to_vec())
+    }
 }
 
 /// A requested move of one partition.

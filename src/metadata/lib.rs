@@ -12,7 +12,7 @@
 //!
 //! `levels` says what may be stored before an upgrade is finalized. `voters` has the rules for changing the voters of
 //! the Raft group. `config_view` and `config_edit` describe and change configs, for the Kafka APIs and the admin API
-//! alike. `schemas` holds the schema registry's part of the image.
+//! alike. `schemas` holds the schema registry's part of the image. `history` tells where logs have lost records.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -25,6 +25,7 @@ pub mod config_view;
 pub mod coordinator_memory;
 pub mod encoding;
 pub mod event;
+pub mod event_history;
 pub mod group_change;
 pub mod group_memory;
 pub mod group_partition;

@@ -48,6 +48,7 @@ impl Command {
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
                 Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
                 Some(Kind::Schemas(_)) => Some(Feature::Schemas),
+                Some(Kind::History(_)) => Some(Feature::Forks),
             },
         }
     }
@@ -86,6 +87,7 @@ impl Intent {
             Intent::ChangeBucket(change) => of_bucket_change(change),
             Intent::EnableGroups(groups) => Some(groups.feature()),
             Intent::ChangeSchemas(_) => Some(Feature::Schemas),
+            Intent::ChangeHistory(_) => Some(Feature::Forks),
         }
     }
 }

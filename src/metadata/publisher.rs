@@ -1,7 +1,7 @@
 //! Publishes each new image to the rest of the node, with the events that led to it.
 
 use super::event::{Event, IndexedEvent};
-use super::history::{History, HistoryGone};
+use super::event_history::{History, HistoryGone};
 use super::image::Image;
 use super::update::{Update, UpdateSender, Updates};
 use arc_swap::ArcSwap;

@@ -21,7 +21,7 @@ use self::raft_config::raft_config;
 use self::status::Leadership;
 use super::command::{Answer, Command};
 use super::event::{Event, IndexedEvent};
-use super::history::HistoryGone;
+use super::event_history::HistoryGone;
 use super::image::Image;
 use super::lineage::Lineage;
 use super::publisher::Publisher;

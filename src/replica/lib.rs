@@ -23,6 +23,7 @@
 //! | `upkeep`, `proposals`, `integrity`, `compaction` | the tasks of this node: ticks and retention, ISR proposals, damage, compaction |
 //! | `recovery_points`, `idle_producers` | the tasks that keep a start short, and room for new producers |
 //! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
+//! | `fork_reports` | the task that tells where a log went on after an unclean election |
 //! | `canary/` | this broker's test of itself, and whether it is fit to lead |
 //! | `tiering/` | uploads, retention and compaction of tiered partitions |
 //! | `deletion` | deletes records on request, and waits for the replicas |
@@ -42,6 +43,7 @@ pub mod error;
 mod fetch;
 mod folder_moves;
 mod folder_watch;
+mod fork_reports;
 mod gauges;
 #[cfg(test)]
 mod golden;

@@ -14,7 +14,7 @@ use super::registry::{LeadershipListener, PartitionRegistry};
 use super::survey::{self, LogUse, SurveyedLogs};
 use super::tiering;
 use super::upkeep;
-use super::{folder_moves, folder_watch, idle_producers, recovery_points};
+use super::{folder_moves, folder_watch, fork_reports, idle_producers, recovery_points};
 use futures::future::BoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -110,6 +110,7 @@ impl LocalPartitions {
         *self.log_use.lock().await = LogUse::Served;
         let mut tasks = JoinSet::new();
         tasks.spawn(send_proposals(registry.node.clone(), registry.controller.clone(), proposals));
+        tasks.spawn(fork_reports::send(registry.clone()));
         tasks.spawn(upkeep::tick(registry.clone()));
         tasks.spawn(upkeep::checkpoint(registry.clone()));
         tasks.spawn(upkeep::retention(registry.clone()));

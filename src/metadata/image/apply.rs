@@ -8,6 +8,7 @@ mod cutover;
 mod damage;
 mod elections;
 mod groups;
+mod history;
 mod isr;
 #[cfg(test)]
 mod mirror_stories;
@@ -142,6 +143,10 @@ impl Change<'_> {
                 elr: new.elr.clone(),
                 epoch: new.partition_epoch,
             });
+        }
+        if new.unclean_epoch != old.unclean_epoch {
+            self.image.note_fork(partition_id, new.leader_epoch, None);
+            self.image.note_lost_progress(partition_id);
         }
         let unindexed: Vec<BrokerId> = old.replicas.iter().copied().filter(|b| !new.replicas.contains(b)).collect();
         self.image.unindex_replicas(partition_id, &unindexed);

@@ -36,7 +36,12 @@ impl Image {
         }) + grown(&before.mirrors.topics, &self.mirrors.topics, |_, topic| {
             ENTRY_BYTES + vector_bytes::<MirrorPartition>(topic.partitions.len())
         });
-        topics + configs + access + mirrors + self.counted_bytes() as isize - before.counted_bytes() as isize
+        let history =
+            grown(&before.history.forks, &self.history.forks, |_, forks| ENTRY_BYTES / 2 + size_of_val(&forks[..]))
+                + grown(&before.history.lost_progress, &self.history.lost_progress, |group, _| {
+                    ENTRY_BYTES / 2 + group.len()
+                });
+        topics + configs + access + mirrors + history + self.counted_bytes() as isize - before.counted_bytes() as isize
     }
 
     /// Returns the bytes of the parts whose counts tell their size.

@@ -13,6 +13,7 @@
 use super::notes::NOTES_AS_CONFIGS;
 use super::root::Image;
 use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
+use crate::history::History;
 use crate::levels::{Feature, Level};
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
 use crate::schemas::state::Schemas;
@@ -33,6 +34,7 @@ const TIERS: u32 = 4;
 const NOTES: u32 = 5;
 const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
+const HISTORY: u32 = 8;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let mut body = Vec::new();
@@ -120,6 +122,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (NOTES, image.notes.encode_to_vec()),
         (RECOVERIES, image.recoveries.encode_to_vec()),
         (SCHEMAS, encode_schemas(&image.schemas)),
+        (HISTORY, image.history.encode()),
     ];
     sections.retain(|(_, content)| !content.is_empty());
     sections
@@ -130,13 +133,20 @@ fn write_sections(image: &Image, into: &mut dyn Write) -> io::Result<()> {
     write_section(ACCESS, &image.access, into)?;
     write_section(MIRRORS, &image.mirrors, into)?;
     write_section(TIERS, &image.tiers, into)?;
-    for (number, content) in protobuf_sections(image, |_| Vec::new()) {
-        write_head(number, content.len() as u64, into)?;
-        into.write_all(&content)?;
-    }
+    let sections = protobuf_sections(image, |_| Vec::new());
+    let (before, after) = sections.split_at(sections.partition_point(|(number, _)| *number < SCHEMAS));
+    write_encoded(before, into)?;
     if let bytes @ 1.. = image.schemas.encoded_pieces().map(|piece| piece.len() as u64).sum::<u64>() {
         write_head(SCHEMAS, bytes, into)?;
         image.schemas.encoded_pieces().try_for_each(|piece| into.write_all(&piece))?;
+    }
+    write_encoded(after, into)
+}
+
+fn write_encoded(sections: &[(u32, Vec<u8>)], into: &mut dyn Write) -> io::Result<()> {
+    for (number, content) in sections {
+        write_head(*number, content.len() as u64, into)?;
+        into.write_all(content)?;
     }
     Ok(())
 }
@@ -186,6 +196,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
                 image.recoveries = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?)
             }
             SCHEMAS => image.schemas = Arc::new(Schemas::decode(&read_bytes(from, bytes)?)?),
+            HISTORY => image.history = History::decode(&read_bytes(from, bytes)?)?,
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }
         previous = number;

@@ -19,6 +19,7 @@ pub mod config_layers;
 pub mod configs;
 mod consistency;
 mod footprint;
+mod forks;
 pub mod groups;
 pub mod layout;
 mod level;

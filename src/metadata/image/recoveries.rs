@@ -2,8 +2,10 @@
 
 use super::mirrors::PRODUCER_ID_BASE_MIN;
 use super::root::Image;
+use crate::history::Fork;
 use crate::lineage::Lineage;
 use highwater_ids::*;
+use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{RecoveredPartition, Recovery};
 use std::sync::Arc;
 
@@ -46,6 +48,29 @@ impl Image {
         later.filter_map(|recovery| recovered(recovery, partition)).map(|partition| Offset(partition.end)).min()
     }
 
+    /// Returns an epoch for a position in `partition` that was stored without one, at offset `at` of the partition `log`.
+    /// It lies before the first recovery after that record. Returns `None` if there was no such recovery.
+    pub fn epoch_before_recovery(
+        &self,
+        (log, at): (TopicPartition, Offset),
+        partition: TopicPartition,
+    ) -> Option<LeaderEpoch> {
+        let mut later =
+            self.recoveries.all.iter().filter(|recovery| recovered(recovery, log).is_some_and(|log| at.0 < log.end));
+        later.find_map(|recovery| recovered(recovery, partition)).map(|it| LeaderEpoch(it.leader_epoch - 1))
+    }
+
+    /// Returns the epoch of the partition's last fork, unless that was a recovery which found its records complete.
+    pub fn last_loss(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        let complete = self.last_recovery().and_then(|recovery| recovered(recovery, id)).filter(|it| is_complete(it));
+        self.partition(id)?.unclean_epoch.filter(|epoch| complete.is_none_or(|it| it.leader_epoch != epoch.0))
+    }
+
+    pub(super) fn forks_of_recoveries(&self, id: TopicPartition) -> impl Iterator<Item = Fork> + '_ {
+        let judged = self.recoveries.all.iter().filter_map(move |recovery| recovered(recovery, id));
+        judged.map(|it| Fork { epoch: LeaderEpoch(it.leader_epoch), offset: Some(Offset(it.end)) })
+    }
+
     pub(super) fn end_wait_for_voter(&mut self, node: BrokerId) {
         if self.recoveries.awaited_voters.contains(&node.0) || self.recoveries.stand_in == Some(node.0) {
             let recoveries = Arc::make_mut(&mut self.recoveries);
@@ -53,6 +78,11 @@ impl Image {
             recoveries.stand_in.take_if(|stand_in| *stand_in == node.0);
         }
     }
+}
+
+/// Whether the partition has all records that were acknowledged while the surviving metadata was current.
+pub(super) fn is_complete(partition: &RecoveredPartition) -> bool {
+    matches!(partition.verdict(), Verdict::Complete | Verdict::CompleteUntilLastContact)
 }
 
 fn recovered(recovery: &Recovery, id: TopicPartition) -> Option<&RecoveredPartition> {

@@ -3,6 +3,7 @@
 //! The lost nodes may have given out numbers that no survivor has seen. Each number therefore jumps beyond their reach.
 
 use super::groups::Group;
+use super::recoveries::is_complete;
 use super::root::Image;
 use super::topics::{Partition, Topic};
 use crate::command::Command;
@@ -72,12 +73,17 @@ impl Image {
             let mut topic = Topic { partitions: Default::default(), ..Topic::clone(&old) };
             for (number, old) in (0..).zip(&old.partitions) {
                 let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(EPOCH_JUMP));
-                let chosen = judged.next().and_then(|judged| {
+                let (partition, judged) = (TopicPartition::new(id, number), judged.next());
+                self.note_fork(partition, leader_epoch, judged.as_deref().map(|judged| Offset(judged.end)));
+                if !judged.as_deref().is_some_and(is_complete) {
+                    self.note_lost_progress(partition);
+                }
+                let chosen = judged.and_then(|judged| {
                     judged.leader_epoch = leader_epoch.0;
                     judged.leader.map(BrokerId)
                 });
                 let replicas = without_move(old, chosen, &lost);
-                self.index_replicas(TopicPartition::new(id, number), &replicas);
+                self.index_replicas(partition, &replicas);
                 let partition_epoch = PartitionEpoch(old.partition_epoch.0.saturating_add(EPOCH_JUMP));
                 topic.partitions.push_back(leaderless(replicas, chosen, leader_epoch, partition_epoch));
             }

@@ -8,6 +8,7 @@ use super::mirrors::Mirrors;
 use super::tiers::Tiers;
 use super::topics::{Partition, Topic};
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
+use crate::history::History;
 use crate::schemas::state::Schemas;
 use highwater_ids::*;
 use highwater_proto::metadata::{Notes, Recoveries};
@@ -47,6 +48,8 @@ pub struct Image {
     pub recoveries: Arc<Recoveries>,
     #[serde(skip_serializing)]
     pub schemas: Arc<Schemas>,
+    #[serde(skip_serializing)]
+    pub history: History,
     /// Index by name. Derived from `topics`, so it is not stored.
     #[serde(skip_serializing)]
     pub topic_ids: OrdMap<String, TopicId>,
@@ -67,9 +70,14 @@ impl Image {
 
     /// Returns the broker that coordinates a group; `None` while there is none.
     pub fn group_coordinator(&self, group: &str) -> Option<BrokerId> {
+        self.partition(self.offsets_partition_of(group)?)?.leader
+    }
+
+    /// Returns the partition of `__consumer_offsets` that holds a group's progress.
+    pub fn offsets_partition_of(&self, group: &str) -> Option<TopicPartition> {
         let topic = self.topic_by_name(OFFSETS_TOPIC)?;
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        self.partition(TopicPartition::new(topic.id, partition_for(group, count.max(1))))?.leader
+        Some(TopicPartition::new(topic.id, partition_for(group, count.max(1))))
     }
 
     pub fn partition_by_name(&self, topic: &str, partition: i32) -> Option<&Partition> {

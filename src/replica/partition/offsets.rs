@@ -123,6 +123,14 @@ impl Partition {
         Ok(of_source.map(|end| (epoch, end)).or_else(|| log.end_of_epoch(epoch)))
     }
 
+    /// Returns the last epoch of this log before `epoch`, and its end, if this node leads in `leader_epoch`.
+    pub fn end_before_epoch(&self, leader_epoch: LeaderEpoch, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let guard = self.state.lock();
+        let (log, _) = guard.leading(leader_epoch).ok()?;
+        let before = LeaderEpoch(epoch.0 - 1);
+        Some(log.end_of_epoch(before).unwrap_or((before, log.log_end())))
+    }
+
     /// Returns about how many bytes a replica that ends at `end` still has to fetch. `None` while the log cannot tell.
     pub fn bytes_from(&self, end: Offset) -> Option<u64> {
         self.with_log(PartitionLog::reader)?.bytes_from(end).ok()

@@ -97,6 +97,8 @@ impl Change<'_> {
                 self.image.tiers.partitions.insert(TopicPartition::new(*id, number), tiered);
             }
             self.add_partitions(*id, name, vec![state], partition.leader_epoch);
+            let end = partition.tiered.map_or(Offset::ZERO, |tiered| tiered.covered_end());
+            self.image.note_fork(TopicPartition::new(*id, number), partition.leader_epoch, Some(end));
         }
         Ok(())
     }

@@ -128,6 +128,9 @@ impl Change<'_> {
             if Level(level).has(Feature::Sections) {
                 self.image.configs.overrides.remove(&NOTES_AS_CONFIGS);
             }
+            if Level(level).has(Feature::Forks) {
+                self.image.store_earlier_forks();
+            }
         }
         self.image.features.insert(name.to_string(), level);
         self.events.push(Event::FeatureFinalized { name: name.to_string(), level });

@@ -172,6 +172,11 @@ impl Change<'_> {
             reversed.at_ms,
         );
         self.partitions_of(id).for_each(|partition| self.begin_epoch(partition, floor, cuts_tail));
+        if cuts_tail {
+            self.partitions_of(id)
+                .zip(ends)
+                .for_each(|(partition, end)| self.image.note_fork(partition, floor, Some(*end)));
+        }
         Ok(())
     }
 
@@ -196,11 +201,16 @@ impl Change<'_> {
     fn allow_cut(&mut self, id: TopicPartition) {
         let reversal = self.image.mirrors.partition(id).and_then(|partition| partition.reversal);
         let Some(reversal) = reversal.filter(|reversal| !reversal.cuts_tail) else { return };
+        let fault = self.image.mirrors.partition(id).and_then(|partition| partition.fault);
         self.edit_partition(id, |partition| {
             partition.reversal = Some(Reversal { cuts_tail: true, ..reversal });
             partition.fault = None;
         });
         self.begin_epoch(id, reversal.epoch, true);
+        // A partition without a tail keeps the records that it has copied since the reversal.
+        let stopped = self.image.partition(id).filter(|_| matches!(fault, Some(Fault::UncopiedTail { .. })));
+        let epoch = stopped.map_or(reversal.epoch, |partition| partition.leader_epoch);
+        self.image.note_fork(id, epoch, Some(reversal.common_end));
     }
 
     /// Whether the partition has a seal, and no election has lost records since.

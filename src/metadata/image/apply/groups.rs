@@ -38,6 +38,7 @@ impl Change<'_> {
         }
         let Some(write) = &change.write else {
             groups.remove(&change.group);
+            self.image.history.lost_progress.remove(&change.group);
             let (group, generation) = (change.group.clone(), NO_GENERATION);
             self.events.push(Event::GroupChanged { group, generation, members: 0 });
             return Ok(());

@@ -16,6 +16,7 @@ impl Change<'_> {
                 let applied = Arc::make_mut(&mut self.image.schemas).apply(&change);
                 applied.map_err(|refusal| MetadataError::Invalid(refusal.to_string()))?;
             }
+            Some(Kind::History(change)) => self.change_history(change),
             None => return Err(MetadataError::Invalid("the command is malformed".to_string())),
         }
         Ok(Answer::Done)

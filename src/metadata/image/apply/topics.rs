@@ -82,6 +82,7 @@ impl Change<'_> {
         self.image.configs.overrides.remove(&ConfigResource::Topic(topic.name.clone()));
         for (number, partition) in (0..).zip(topic.partitions.iter()) {
             self.image.unindex_replicas(TopicPartition::new(id, number), &partition.replicas);
+            self.image.history.forget(TopicPartition::new(id, number));
         }
         let partitions = i32::try_from(topic.partitions.len()).expect("checked to fit when they were added");
         self.events.push(Event::TopicDeleted { topic: id, name: topic.name.clone(), partitions });

@@ -1,0 +1,75 @@
+//! Asks the image whether a position still names the same records, and notes forks. `history.rs` has the types.
+
+use super::root::Image;
+use crate::group_partition::OFFSETS_TOPIC;
+use crate::history::{Continuity, Fork, Position};
+use crate::levels::Feature;
+use highwater_ids::*;
+
+impl Image {
+    /// Returns the position that `offset` has in the partition's present history.
+    pub fn position(&self, partition: TopicPartition, offset: Offset) -> Option<Position> {
+        let state = self.partition(partition)?;
+        // An epoch without a leader may still become a fork, if its replica returns without its page cache.
+        let epoch = LeaderEpoch(state.leader_epoch.0 - i32::from(state.leader.is_none()));
+        Some(Position { partition, epoch, offset })
+    }
+
+    /// Tells whether the records below `position` are still those that its holder has seen.
+    ///
+    /// Below level 6 only recoveries count, because nothing would ever close the fork of an unclean election.
+    pub fn continuity(&self, position: Position) -> Continuity {
+        if self.partition(position.partition).is_none() {
+            return Continuity::OtherTopic;
+        }
+        let mut common_end = position.offset;
+        for fork in self.forks(position.partition).into_iter().filter(|fork| fork.epoch > position.epoch) {
+            match fork.offset {
+                Some(offset) => common_end = common_end.min(offset),
+                None if position.offset > Offset::ZERO && self.allows(Feature::Forks) => return Continuity::Undecided,
+                None => {}
+            }
+        }
+        if common_end < position.offset { Continuity::PartsAt(common_end) } else { Continuity::Same }
+    }
+
+    /// Returns the forks of a partition, the oldest first.
+    ///
+    /// Below level 6 these are the last four recoveries and the last unclean election, which stays open until that level.
+    pub fn forks(&self, id: TopicPartition) -> Vec<Fork> {
+        let (stored, unclean) = (self.history.of(id), self.partition(id).and_then(|state| state.unclean_epoch));
+        let Some(unclean) = unclean.filter(|_| !self.allows(Feature::Forks)) else { return stored.to_vec() };
+        let mut forks: Vec<Fork> = self.forks_of_recoveries(id).collect();
+        if forks.last().is_none_or(|last| last.epoch < unclean) {
+            forks.push(Fork { epoch: unclean, offset: None });
+        }
+        forks
+    }
+
+    /// Notes that the log goes on at `offset` in `epoch`. Without an offset, the partition's leader will report it.
+    pub(super) fn note_fork(&mut self, id: TopicPartition, epoch: LeaderEpoch, offset: Option<Offset>) {
+        if self.allows(Feature::Forks) {
+            self.history.add(id, Fork { epoch, offset });
+        }
+    }
+
+    /// Marks the groups whose progress is in this partition, which may have lost acknowledged records.
+    pub(super) fn note_lost_progress(&mut self, id: TopicPartition) {
+        if self.allows(Feature::Forks) && self.topic_ids.get(OFFSETS_TOPIC) == Some(&id.topic) {
+            let affected = self.groups.groups.keys().filter(|group| self.offsets_partition_of(group) == Some(id));
+            let marks: Vec<(String, i64)> = affected.map(|group| (group.clone(), 0)).collect();
+            self.history.lost_progress.extend(marks);
+        }
+    }
+
+    /// Stores the forks that are known below level 6. Called just before the level rises.
+    pub(super) fn store_earlier_forks(&mut self) {
+        for (topic, state) in self.topics.clone() {
+            for id in (0..).take(state.partitions.len()).map(|number| TopicPartition::new(topic, number)) {
+                for fork in self.forks(id) {
+                    self.history.add(id, fork);
+                }
+            }
+        }
+    }
+}
