@@ -45,6 +45,18 @@ pub enum BrokerError {
          those of log_dirs; the node then joins again, empty"
     )]
     Retired { path: PathBuf, why: String },
+    #[error(
+        "this node is in a second cluster, which empty nodes have formed: {why}. It has stopped, and keeps the records \
+         that it took; `highwater log dump` reads them. To go on with the older cluster, run `highwater cluster recover` \
+         on one of its nodes, move {path} and the log_dirs aside, and start this node again. To keep this cluster \
+         instead, set existing_cluster to {cluster} on all its nodes, and start them"
+    )]
+    SecondCluster { path: PathBuf, why: String, cluster: String },
+    #[error(
+        "{path} belongs to cluster {found}, but existing_cluster names {named}. Correct that setting or `data_dir`. To \
+         join the named cluster without this data, move the directory and the log_dirs aside"
+    )]
+    OtherCluster { path: PathBuf, found: ClusterId, named: ClusterId },
     #[error("the {listener} listener cannot bind {address}: {cause}; is another process (or node) using the port?")]
     Port { listener: String, address: String, cause: io::Error },
     #[error("'{address}' of the {listener} listener is not host:port with a port from 1 to 65535")]
@@ -72,8 +84,9 @@ pub enum BrokerError {
 impl BrokerError {
     /// Whether this node must not use its data directory, however often it is started.
     pub fn is_wrong_directory(&self) -> bool {
-        use BrokerError::{MetadataLost, NewerFormat, OtherNode, Retired};
+        use BrokerError::{MetadataLost, NewerFormat, OtherCluster, OtherNode, Retired, SecondCluster};
         matches!(self, OtherNode { .. } | NewerFormat { .. } | MetadataLost { .. } | Retired { .. })
+            || matches!(self, SecondCluster { .. } | OtherCluster { .. })
     }
 }
 

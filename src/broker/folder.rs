@@ -10,6 +10,7 @@
 //!            crashes      the times of recent starts that found `running`
 //!            retired      a recovery has called this node lost, so no node starts here again
 //!            dissolved    the next start forgets the empty cluster that this controller has formed by mistake
+//!            second-cluster  the cluster was formed by mistake and used, so a node starts here only if it names it
 //! ```
 
 use super::error::BrokerError;
@@ -30,6 +31,7 @@ const IDENTITY: &str = "meta.json";
 const CLEAN_STOP: &str = "clean-stop";
 const RETIRED: &str = "retired";
 const DISSOLVED: &str = "dissolved";
+const SECOND_CLUSTER: &str = "second-cluster";
 const FULL_DISK_RETRY_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,6 +153,32 @@ impl DataFolder {
             logging::warn!(%error, "cannot mark the data folder as retired; the next start asks the other nodes again");
         }
         BrokerError::Retired { path: self.path.clone(), why }
+    }
+
+    /// Keeps later processes from serving a second cluster. Returns the error that they end with.
+    pub(crate) fn give_way(&self, why: String) -> BrokerError {
+        if let Err(error) = disk::write_atomic(&self.path.join(SECOND_CLUSTER), format!("{why}\n").as_bytes()) {
+            logging::warn!(%error, "cannot mark the data folder; the next start serves until the older cluster calls");
+        }
+        self.second_cluster(why)
+    }
+
+    /// Refuses another cluster than the one that the configuration names, and a second cluster unless it is named.
+    pub(crate) fn check_cluster(&self, named: Option<ClusterId>) -> Result<(), BrokerError> {
+        let marker = self.path.join(SECOND_CLUSTER);
+        match (named, self.cluster_id(), disk::read_file(&marker).map_err(|source| self.failed(source))?) {
+            (Some(named), Some(found), _) if named != found => {
+                Err(BrokerError::OtherCluster { path: self.path.clone(), found, named })
+            }
+            (_, _, None) => Ok(()),
+            (None, _, Some(why)) => Err(self.second_cluster(String::from_utf8_lossy(&why).trim().to_string())),
+            (Some(_), _, Some(_)) => disk::remove_file(&marker).map_err(|source| self.failed(source)),
+        }
+    }
+
+    fn second_cluster(&self, why: String) -> BrokerError {
+        let cluster = self.cluster_id().map_or_else(|| "its id".to_string(), |id| id.to_string());
+        BrokerError::SecondCluster { path: self.path.clone(), why, cluster }
     }
 
     /// Makes the next start begin as an empty node.

@@ -41,6 +41,7 @@ async fn run_node(config: NodeConfig, health: Health, mut stop: LocalBoxFuture<'
     let (data_dir, config) = (config.data_dir.clone(), Arc::new(config));
     let folder = DataFolder::open(&config.data_dir, config.node_id)?;
     folder.finish_dissolving(config.log_folders())?;
+    folder.check_cluster(config.named_cluster())?;
     let mut parts = StartedParts::new(config, folder, health)?;
     let (fatal, ending) = (parts.fatal.subscribe(), parts.ending.subscribe());
     let result = {

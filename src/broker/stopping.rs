@@ -45,6 +45,7 @@ impl StartedParts {
         let outcome = match ending.clone() {
             Ending::Restart { .. } => Ok(()),
             Ending::Dissolve => self.folder.dissolve(),
+            Ending::GiveWay(why) => Err(self.folder.give_way(why)),
             Ending::Retire(why) => Err(self.folder.retire(why)),
         };
         match outcome {

@@ -5,14 +5,16 @@
 //!      no: ask every listed controller
 //!        a member of a cluster has called one of them → join that cluster, once it has a controller
 //!        one belongs to a cluster ───────────────────→ join it (by its controller)
+//!        one has `existing_cluster`, or this node has → wait for that cluster
 //!        all answer, all empty, mine is the lowest id → initialize with all of them as voters
 //!        anything else ───────────────────────────────→ wait, and log the reason
 //! ```
 
-use self::decision::{Decision, PeerState, decide};
+use self::decision::{Decision, PeerState, decide, decide_existing};
 use super::joining::join;
 use super::node::{ClusterMember, GREET_TIMEOUT, parse_cluster};
 use super::refill::LostFolder;
+use super::second_cluster;
 use super::wait_logger::WaitLogger;
 use highwater_client::peers;
 use highwater_config::node::NodeConfig;
@@ -51,6 +53,8 @@ pub enum FormationError {
     #[error("`controllers` is empty: list the initial controllers as id@host:port, the same list on every node")]
     NoControllers,
 }
+
+const CALLER_ADVICE: &str = ". If you have given that cluster up, stop its remaining nodes";
 
 /// The time after which a node reports why it cannot join.
 const JOINS_WITHIN: Duration = Duration::from_secs(2);
@@ -102,6 +106,9 @@ pub async fn form(
             let identified = bootstrap::identify(node, &config.bootstrap_controllers, &mut addresses).await;
             let decision = match (node.caller(), identified) {
                 (Some(caller), _) => Decision::JoinCaller(caller),
+                (None, Ok(())) if config.existing_cluster.is_some() => {
+                    decide_existing(node.me, config.named_cluster(), ask_all(node, &addresses).await)
+                }
                 (None, Ok(())) => {
                     decide(node.me, addresses.contains_key(&node.me.node), &ask_all(node, &addresses).await)
                 }
@@ -110,6 +117,11 @@ pub async fn form(
             match decision {
                 Decision::Conflict(clusters) => return Err(FormationError::TwoClusters(clusters)),
                 Decision::Wait(reason) => report.log_reason(&reason),
+                Decision::AwaitExisting(configured) => health.starting(format!(
+                    "node {configured} has `existing_cluster` set, and no listed controller responds as a member of that \
+                     cluster. Start the nodes that have kept their data. To begin a new cluster, as for a restore, \
+                     remove the setting"
+                )),
                 Decision::Join(_) | Decision::JoinCaller(_) => {
                     match join(node, config, decision.addresses(&addresses)).await {
                         Ok(found) => {
@@ -121,7 +133,11 @@ pub async fn form(
                             ask_again = AskAgain { left: ASKED_AGAIN_MAX };
                             // A cluster that is just being formed has no controller either.
                             if clock::now() >= *failing_since.get_or_insert_with(clock::now) + JOINS_WITHIN {
-                                health.starting(format!("cannot join the cluster yet: {why}"));
+                                let stray = match decision {
+                                    Decision::JoinCaller(_) => CALLER_ADVICE,
+                                    _ => "",
+                                };
+                                health.starting(format!("cannot join the cluster yet: {why}{stray}"));
                             }
                         }
                     }
@@ -132,7 +148,7 @@ pub async fn form(
                         .filter_map(|id| addresses.get(&id.node).map(|address| (id, address.clone())))
                         .collect();
                     // A kill between storing the id and starting Raft leaves the id in the folder. Use it again.
-                    let cluster = node.cluster.known().map_or_else(|| ClusterId(random::uuid()), |known| known.cluster);
+                    let cluster = node.cluster.known().map_or_else(second_cluster::new_id, |known| known.cluster);
                     logging::info!(%cluster, voters = voters.len(), "forming a new cluster");
                     if let Err(error) = node.quorum.initialize(cluster, voters).await {
                         report.log_reason(&format!("cannot form the cluster yet: {error}"));
@@ -201,6 +217,7 @@ async fn ask(node: &ClusterMember, id: BrokerId, address: &str) -> PeerState {
     match (answer.initialized, parse_cluster(&answer.cluster_id), directory) {
         (true, Ok(cluster), _) => PeerState::Member(cluster),
         (false, _, _) if !answer.called_by.is_empty() => PeerState::Called(answer.called_by),
+        (false, _, _) if answer.has_existing_cluster => PeerState::Joining,
         (false, _, Ok(directory)) => PeerState::Empty(directory),
         _ => PeerState::Silent(format!("{address} answers in a way this version does not know")),
     }

@@ -15,6 +15,7 @@
 //! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
 //! a node, when the level rises ─→ format_guard: older releases must refuse its data directory
 //! the survivors of a lost majority ─→ recovery: a new history, from the newest of their metadata
+//! a node that another cluster misses ─→ second_cluster: must its own cluster stop?
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
 //! ```
 //!
@@ -41,6 +42,7 @@ mod membership;
 pub mod node;
 pub mod recovery;
 pub mod refill;
+mod second_cluster;
 pub mod server;
 mod service;
 pub mod session;

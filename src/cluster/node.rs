@@ -34,6 +34,9 @@ impl ClusterMember {
     }
 
     pub(crate) fn note_caller(&self, address: String) {
+        if self.caller().is_none() {
+            logging::info!(address, "a member of an existing cluster misses this node");
+        }
         *self.caller.lock() = Some((address, clock::now()));
     }
 

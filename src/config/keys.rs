@@ -5,8 +5,17 @@ use super::definition::{ConfigError, unknown};
 use super::listener::{ADDRESS_FIELDS, FIELDS, MECHANISMS_FIELD, USERS_TABLE};
 use super::tls;
 
-pub(super) const TOP_KEYS: [&str; 8] =
-    ["node_id", "data_dir", "log_dirs", "roles", "rack", "controllers", "bootstrap_controllers", "topics"];
+pub(super) const TOP_KEYS: [&str; 9] = [
+    "node_id",
+    "data_dir",
+    "log_dirs",
+    "roles",
+    "rack",
+    "controllers",
+    "bootstrap_controllers",
+    "existing_cluster",
+    "topics",
+];
 pub(super) const FIXED_LISTENERS: [(&str, u16); 3] =
     [("replica_listener", 9095), ("cluster_listener", 9093), ("admin_listener", 9094)];
 pub(super) const SCHEMA_LISTENER: &str = "schema_listener";

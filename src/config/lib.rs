@@ -30,6 +30,7 @@ pub mod definition;
 mod doubtful;
 pub mod dynamic;
 mod environment;
+pub mod existing_cluster;
 pub mod findings;
 pub mod general;
 mod given;

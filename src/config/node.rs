@@ -3,6 +3,7 @@
 use super::broker::BrokerConfigs;
 use super::declared_topics::{self, DeclaredTopic};
 use super::definition::{ConfigError, items, unknown};
+use super::existing_cluster::ExistingCluster;
 use super::findings::Findings;
 use super::general::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use super::keys::{self, FIXED_LISTENERS, INITIAL_USERS, SCHEMA_LISTENER};
@@ -10,7 +11,7 @@ use super::listener::secrets_below;
 use super::secret::Secret;
 use super::tier::TierConfig;
 use super::tls::{CLIENT_AUTH, ClientAuth, FlatKeys, TlsConfig};
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, ClusterId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -39,6 +40,8 @@ pub struct NodeConfig {
     pub bootstrap_controllers: Vec<String>,
     /// Whether the program that started this node has just created all nodes. No earlier cluster can then call it.
     pub is_new_cluster: bool,
+    /// If this is set, an empty node takes no part in forming a cluster.
+    pub existing_cluster: Option<ExistingCluster>,
     /// The topics that a broker creates at its start, if they are missing.
     pub topics: BTreeMap<String, DeclaredTopic>,
     /// The passwords of users that the cluster creates once.
@@ -57,6 +60,14 @@ impl NodeConfig {
         let partitions = self.kafka.explicit(NUM_PARTITIONS).filter(|_| !self.is_controller);
         let replicas = self.kafka.explicit(DEFAULT_REPLICATION_FACTOR).filter(|_| !self.is_controller);
         (partitions.unwrap_or(-1), replicas.filter(|count| *count > 0).unwrap_or(-1))
+    }
+
+    /// Returns the only cluster that this node may belong to, if its configuration names one.
+    pub fn named_cluster(&self) -> Option<ClusterId> {
+        match self.existing_cluster? {
+            ExistingCluster::Any => None,
+            ExistingCluster::Named(id) => Some(id),
+        }
     }
 
     /// Returns the listeners on which clients log in.
@@ -113,6 +124,7 @@ pub(super) fn assemble(mut flat: FlatKeys, findings: &mut Findings) -> NodeConfi
     };
     NodeConfig {
         is_new_cluster: false,
+        existing_cluster: findings.keep(ExistingCluster::parse(text("existing_cluster").unwrap_or_default())).flatten(),
         node_id,
         data_dir: PathBuf::from(text("data_dir").unwrap_or_default()),
         log_dirs: findings.keep(log_dirs(text("log_dirs").unwrap_or_default())).unwrap_or_default(),

@@ -231,6 +231,7 @@ mod tests {
             controllers: Vec::new(),
             bootstrap_controllers: Vec::new(),
             is_new_cluster: false,
+            existing_cluster: None,
             topics: Default::default(),
             initial_users: Default::default(),
             kafka: BrokerConfigs { given },

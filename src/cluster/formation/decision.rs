@@ -12,6 +12,8 @@ pub(crate) enum PeerState {
     Empty(DirectoryId),
     /// The node is empty, and the member of a cluster at this address misses it as a voter.
     Called(String),
+    /// The node is empty, and its configuration says that the cluster exists.
+    Joining,
     /// The node holds metadata. The cluster id is `None` until the first commit.
     Member(Option<ClusterId>),
 }
@@ -24,6 +26,8 @@ pub(crate) enum Decision {
     JoinCaller(String),
     Initialize(Vec<RaftNodeId>),
     Wait(String),
+    /// The configuration of this node id says that the cluster exists, and no member of it is found.
+    AwaitExisting(BrokerId),
     Conflict(String),
 }
 
@@ -33,7 +37,9 @@ impl Decision {
         match self {
             Decision::Join(members) => members.iter().filter_map(|id| listed.get(id)).cloned().collect(),
             Decision::JoinCaller(address) => vec![address.clone()],
-            Decision::Initialize(_) | Decision::Wait(_) | Decision::Conflict(_) => Vec::new(),
+            Decision::Initialize(_) | Decision::Wait(_) | Decision::AwaitExisting(_) | Decision::Conflict(_) => {
+                Vec::new()
+            }
         }
     }
 }
@@ -64,6 +70,9 @@ pub(crate) fn decide(me: RaftNodeId, listed: bool, peers: &BTreeMap<BrokerId, Pe
     if let Some(PeerState::Called(caller)) = peers.values().find(|state| matches!(state, PeerState::Called(_))) {
         return Decision::JoinCaller(caller.clone());
     }
+    if let Some((id, _)) = peers.iter().find(|(_, state)| **state == PeerState::Joining) {
+        return Decision::AwaitExisting(*id);
+    }
     let silent: Vec<String> = peers
         .iter()
         .filter_map(|(id, state)| match state {
@@ -87,6 +96,19 @@ pub(crate) fn decide(me: RaftNodeId, listed: bool, peers: &BTreeMap<BrokerId, Pe
             });
             Decision::Initialize(std::iter::once(me).chain(others).collect())
         }
+    }
+}
+
+/// Decides for a node whose configuration says that its cluster exists. With `named`, only members of that cluster count.
+pub(crate) fn decide_existing(
+    me: RaftNodeId,
+    named: Option<ClusterId>,
+    mut peers: BTreeMap<BrokerId, PeerState>,
+) -> Decision {
+    peers.retain(|_, state| named.is_none() || *state == PeerState::Member(named));
+    match decide(me, false, &peers) {
+        found @ (Decision::Join(_) | Decision::JoinCaller(_) | Decision::Conflict(_)) => found,
+        Decision::Initialize(_) | Decision::Wait(_) | Decision::AwaitExisting(_) => Decision::AwaitExisting(me.node),
     }
 }
 
@@ -134,6 +156,19 @@ mod tests {
         assert_eq!(decide(id(9), false, &peers([silent(1), member(2, 7)])), Decision::Join(vec![BrokerId(2)]));
         let forming = peers([(BrokerId(1), PeerState::Member(None)), empty(3)]);
         assert_eq!(decide(id(2), true, &forming), Decision::Join(vec![BrokerId(1)]));
+    }
+
+    #[test]
+    fn one_controller_that_knows_of_the_cluster_prevents_a_new_one() {
+        let waits_for = |node| Decision::AwaitExisting(BrokerId(node));
+        assert_eq!(decide(id(1), true, &peers([empty(2), (BrokerId(3), PeerState::Joining)])), waits_for(3));
+        assert_eq!(decide_existing(id(1), None, peers([])), waits_for(1));
+        let named = Some(ClusterId(Uuid::from_u128(7)));
+        assert_eq!(decide_existing(id(1), named, peers([empty(2), member(3, 8)])), waits_for(1));
+        assert_eq!(
+            decide_existing(id(1), named, peers([member(2, 7), member(3, 8)])),
+            Decision::Join(vec![BrokerId(2)])
+        );
     }
 
     #[test]

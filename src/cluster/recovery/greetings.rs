@@ -5,14 +5,16 @@
 //! | a node that starts | all members, once | it does not serve if it was called lost |
 //! | a node without a controller | the voters, often; the others, seldom | wiped controllers form no second cluster |
 //! | the controller of a recovered cluster | the lost nodes | they retire, or join if they are empty |
+//! | a node that finds its cluster to be a second one | all members, once | they stop too |
 
 use super::hearing;
 use super::recoverer::{Ending, Recoverer};
 use crate::node::GREET_TIMEOUT;
+use crate::second_cluster;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, ClusterId};
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::stop::stopped;
 use highwater_platform::{clock, simulated};
@@ -45,6 +47,10 @@ pub(crate) async fn run(recoverer: Recoverer, mut stop: watch::Receiver<bool>) {
             () = stopped(&mut stop) => return,
             Some((address, next)) = calls.next() => drop(due.insert(address, Some(next))),
             _ = tick.tick() => {
+                if let Some(evidence) = recoverer.second_cluster_evidence.get() {
+                    recoverer.greet_each_member().await;
+                    return recoverer.end(Ending::GiveWay(evidence.clone()));
+                }
                 let now = clock::now();
                 due.retain(|_, next| next.is_none_or(|next| next > now));
                 for (address, voter) in recoverer.targets() {
@@ -64,10 +70,14 @@ pub(crate) async fn run(recoverer: Recoverer, mut stop: watch::Receiver<bool>) {
 impl Recoverer {
     /// Asks the members whether this node was called lost while it was down. Does not return if it was.
     pub async fn greet_members(&self) {
-        join_all(self.members().keys().map(|address| self.greet(address, None))).await;
+        self.greet_each_member().await;
         if self.ending.borrow().is_some() {
             std::future::pending::<()>().await;
         }
+    }
+
+    async fn greet_each_member(&self) {
+        join_all(self.members().keys().map(|address| self.greet(address, None))).await;
     }
 
     pub(super) async fn greet(&self, address: &str, missed_voter: Option<i32>) -> Option<Greeting> {
@@ -83,11 +93,10 @@ impl Recoverer {
     /// Acts on another node's greeting. `is_missed` says that its cluster misses a node with this node's id and address.
     pub(super) fn hear(&self, peer: &Greeting, is_missed: bool) {
         let (me, image) = (self.greeting(), self.node.quorum.image());
-        if peer.cluster_id.is_empty() {
-            return;
-        }
+        let Ok(peers_cluster) = peer.cluster_id.parse().map(ClusterId) else { return };
+        let named = self.config.named_cluster();
         if self.node.cluster.known().is_none() {
-            return if is_missed {
+            return if is_missed && named.is_none_or(|named| named == peers_cluster) {
                 self.node.note_caller(peer.address.clone())
             };
         }
@@ -99,7 +108,9 @@ impl Recoverer {
             )));
         }
         let is_other_cluster = is_missed && !me.cluster_id.is_empty() && me.cluster_id != peer.cluster_id;
-        if is_other_cluster && image.brokers.is_empty() && image.topics.is_empty() && image.access.is_unused() {
+        let is_wanted = named == Some(image.cluster_id);
+        let is_unused = image.brokers.is_empty() && image.topics.is_empty() && image.access.is_unused();
+        if is_other_cluster && is_unused && !is_wanted {
             simulated::reached("a second cluster dissolved");
             logging::warn!(
                 cluster = peer.cluster_id,
@@ -107,6 +118,17 @@ impl Recoverer {
                 peer.node_id
             );
             return self.end(Ending::Dissolve);
+        }
+        let evidence = match is_other_cluster && second_cluster::gives_way(&image, peers_cluster, clock::wall_ms()) {
+            true => Some(format!(
+                "node {} at {} belongs to the older cluster {peers_cluster}, which misses node {}",
+                peer.node_id, peer.address, me.node_id
+            )),
+            false => peer.second_cluster_evidence.clone().filter(|_| me.cluster_id == peer.cluster_id),
+        };
+        if let Some(evidence) = evidence.filter(|_| !is_wanted) {
+            self.second_cluster_evidence.get_or_init(|| evidence);
+            return;
         }
         let has_split =
             me.cluster_id == peer.cluster_id && me.recoveries != peer.recoveries && me.has_quorum && peer.has_quorum;

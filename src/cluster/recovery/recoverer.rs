@@ -12,7 +12,7 @@ use highwater_proto::cluster::{Greeting, Order, RecoveryMark};
 use highwater_telemetry::health::Health;
 use parking_lot::Mutex;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -27,6 +27,8 @@ pub enum Ending {
     Restart { has_recovered: bool },
     /// The node belongs to an empty cluster that wiped controllers have formed by mistake. It starts again, empty.
     Dissolve,
+    /// The node belongs to such a cluster that is in use. It keeps its data, and stops. Holds the facts, for people.
+    GiveWay(String),
     /// The node was called lost in a recovery. Holds the facts, for people.
     Retire(String),
 }
@@ -50,6 +52,8 @@ pub struct Recoverer {
     parts: Arc<RecovererParts>,
     pool: Arc<ChannelPool>,
     step: Arc<Mutex<String>>,
+    /// Set while this node tells the other members that their cluster is a second one.
+    pub(super) second_cluster_evidence: Arc<OnceLock<String>>,
     /// Held while an order is stored or removed, and while metadata is staged.
     changing: Arc<tokio::sync::Mutex<()>>,
 }
@@ -66,7 +70,13 @@ impl Recoverer {
     pub fn new(parts: RecovererParts) -> Recoverer {
         let pool = Arc::new(peers::pool(parts.node.quorum.connector()));
         let step = Arc::new(Mutex::new("the survivors stop serving, and restart".to_string()));
-        Recoverer { parts: Arc::new(parts), pool, step, changing: Arc::default() }
+        Recoverer {
+            parts: Arc::new(parts),
+            pool,
+            step,
+            second_cluster_evidence: Arc::default(),
+            changing: Arc::default(),
+        }
     }
 
     pub(super) fn client(&self, address: &str) -> Result<RecoveryClient<Channel>, Status> {
@@ -99,6 +109,7 @@ impl Recoverer {
             recoveries: marks.collect(),
             pending: quorum.pending_order(),
             step: self.step.lock().clone(),
+            second_cluster_evidence: self.second_cluster_evidence.get().cloned(),
         }
     }
 

@@ -125,6 +125,7 @@ impl Cluster {
             bootstrap_controllers: Vec::new(),
             // Only a wiped node has to wait for the calls of an existing cluster.
             is_new_cluster: folder == 1,
+            existing_cluster: None,
             topics: Default::default(),
             initial_users: Default::default(),
             kafka: BrokerConfigs::default(),

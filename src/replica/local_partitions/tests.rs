@@ -127,6 +127,7 @@ fn hosted_over(
         controllers: Vec::new(),
         bootstrap_controllers: Vec::new(),
         is_new_cluster: false,
+        existing_cluster: None,
         topics: Default::default(),
         initial_users: Default::default(),
         kafka: Default::default(),

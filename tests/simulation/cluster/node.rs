@@ -20,6 +20,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(20);
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// A node whose metadata may be incomplete refuses to start, with this advice.
 const WIPE_ADVICE: &str = "the whole data folder aside";
+const SECOND_SIGN: &str = "this node is in a second cluster";
 const LOST_SIGN: &str = "this node was called lost";
 /// An older release refuses a raised format, and is refused by a cluster of a higher level, with these words.
 pub const TOO_OLD_SIGN: &str = "is at feature level";
@@ -55,6 +56,8 @@ pub struct Node {
     pub runs_older: Cell<bool>,
     /// `Some` while the node has a directory that a recovery calls lost. It holds whether the node has ended for that.
     pub has_retired: Cell<Option<bool>>,
+    /// The node may start empty while no survivor of its cluster can call it.
+    pub may_be_uncalled: Cell<bool>,
 }
 
 /// Keeps a node down once its process has ended, until this is dropped.
@@ -77,6 +80,7 @@ impl Node {
             is_older: Cell::new(false),
             runs_older: Cell::new(false),
             has_retired: Cell::new(None),
+            may_be_uncalled: Cell::new(false),
         };
         node.disks.iter().for_each(|name| node.replace_disk(name));
         node
@@ -173,6 +177,12 @@ impl Node {
             trace::tell(format_args!("{} has ended: {why}", self.host));
             if why.contains(LOST_SIGN) && self.has_retired.get().is_some() {
                 self.has_retired.set(Some(true));
+                machine::sleep(FAILURE_PAUSE).await;
+                continue;
+            }
+            if why.contains(SECOND_SIGN) && self.may_be_uncalled.get() {
+                report::count("nodes of second clusters stopped", 1);
+                self.disks.iter().for_each(|name| self.replace_disk(name));
                 machine::sleep(FAILURE_PAUSE).await;
                 continue;
             }

@@ -92,7 +92,9 @@ impl Disaster {
         let are_all = chance.one_in(2);
         let blank = Vec::from_iter(self.lost.iter().filter(|_| are_all || chance.one_in(2)));
         blank.iter().for_each(|node| self.wipe(node));
+        blank.iter().for_each(|node| node.may_be_uncalled.set(false));
         machine::sleep(Duration::from_secs(4)).await;
+        blank.iter().for_each(|node| node.may_be_uncalled.set(true));
         if let Some(node) = blank.iter().find(|node| self.is_foreign(node)) {
             fail("second cluster", format_args!("{} is ready in a cluster of its own", node.host));
         }
@@ -157,9 +159,15 @@ impl Disaster {
         });
         futures::future::join_all(retirements).await;
         self.lost.iter().filter(|node| node.has_retired.get().is_some()).for_each(|node| self.wipe(node));
-        // Blank nodes may have formed a cluster before a survivor has reached them. It stays if it has a broker.
+        // Blank nodes may have formed a cluster before a survivor has reached them. It stops by itself, unless a clock
+        // that was set back makes it seem the older one. An id begins with the time of its cluster's formation.
         machine::sleep(Duration::from_secs(3)).await;
-        if self.lost.iter().any(|node| self.is_foreign(node)) {
+        let seems_older = |node: &Node| {
+            let identity = node.identity();
+            let id = identity.split_once("\"cluster_id\"").and_then(|(_, rest)| rest.split('"').nth(1));
+            id.is_some_and(|id| id < self.cluster_id.as_str())
+        };
+        if self.lost.iter().any(|node| seems_older(node)) {
             report::count("second clusters wiped", 1);
             self.lost
                 .iter()
@@ -184,6 +192,7 @@ impl Disaster {
         node.die(Death::Kill);
         node.disks.iter().for_each(|name| node.replace_disk(name));
         node.has_retired.set(None);
+        node.may_be_uncalled.set(true);
         self.down.borrow_mut().remove(&node.id);
     }
 
