@@ -4,17 +4,20 @@ use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use highwater_client::peers::{self, is_from};
 use highwater_controller::controller::Controller;
-use highwater_controller::error::ControllerError;
+use highwater_controller::error::{ControllerError, PROPOSE_TIMEOUT};
 use highwater_ids::*;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Level;
+use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::{Feature, Level};
 use highwater_metadata::quorum::error::MembershipError;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_platform::address::host_and_port;
 use highwater_proto::cluster::join_answer::Outcome;
 use highwater_proto::cluster::{JoinAnswer, JoinRequest};
+use highwater_proto::metadata::AwaitVoters;
+use highwater_proto::metadata::change::Kind;
 use highwater_wire::grpc_error;
 use tonic::Status;
 
@@ -31,7 +34,7 @@ pub(crate) async fn join(
     let text = |directory: Option<DirectoryId>| directory.map(|id| id.to_string()).unwrap_or_default();
     // The level of a broker that announces none is checked again when it registers.
     let outcome = match controller.admit_release(joiner.node, request.levels, Level::UNANNOUNCED_MAX).await {
-        Ok(_level_stays) => admit(node, sessions, request, joiner).await?,
+        Ok(_level_stays) => admit(node, (controller, sessions), request, joiner).await?,
         Err(ControllerError::NotController(_)) => Outcome::NotController(node.not_controller()),
         Err(error) => Outcome::Refused(error.to_string()),
     };
@@ -69,7 +72,7 @@ fn lost_folders(
 
 async fn admit(
     node: &ClusterMember,
-    sessions: &Sessions,
+    (controller, sessions): (&Controller, &Sessions),
     request: JoinRequest,
     joiner: RaftNodeId,
 ) -> Result<Outcome, Status> {
@@ -78,10 +81,21 @@ async fn admit(
     }
     let answers = sessions.answers(joiner.node).await;
     let members = node.quorum.status().members;
-    match check_join(&members, &node.quorum.image(), joiner, answers) {
+    let admission = check_join(&members, &node.quorum.image(), joiner, answers);
+    // The majority may need a member that has moved, so its address is changed without this proof.
+    let has_moved = members.iter().any(|m| m.node == joiner && m.address != request.address);
+    if !has_moved && !matches!(admission, Admission::Refused(_)) && !can_commit(node, controller).await {
+        return Ok(Outcome::NotController(node.not_controller()));
+    }
+    match admission {
         Admission::Member => return update_address(node, &members, joiner, request.address).await,
         Admission::Refused(why) => return Ok(Outcome::Refused(why)),
         Admission::New => {}
+    }
+    let nodes = listed_voters(&controller.config.controllers, &members, &node.quorum.image());
+    if request.cluster_id.is_empty() && nodes.contains(&joiner.node.0) {
+        let noted = node.quorum.propose(Kind::AwaitVoters(AwaitVoters { nodes }).into(), PROPOSE_TIMEOUT).await;
+        noted.map_err(|error| Status::unavailable(format!("cannot note the node as a voter: {error}")))?;
     }
     match node.quorum.add_learner(joiner, request.address.clone()).await {
         Ok(()) => {
@@ -95,6 +109,21 @@ async fn admit(
         }
         Err(error) => Err(Status::unavailable(format!("cannot add the node: {error}; it will ask again"))),
     }
+}
+
+/// Commits a barrier, and with it the members that this node shows. Without a majority a controller would admit nodes by
+/// entries that never count, and those nodes would take it for a working one.
+async fn can_commit(node: &ClusterMember, controller: &Controller) -> bool {
+    node.quorum.stale_ms().is_none() && controller.handle(Intent::Barrier).await.is_ok()
+}
+
+/// Returns the other listed controllers, if a single node has got that list only after it had formed its cluster.
+fn listed_voters(listed: &[(BrokerId, String)], members: &[QuorumMember], image: &Image) -> Vec<i32> {
+    let voters = Vec::from_iter(members.iter().filter(|m| m.voter).map(|m| m.node.node));
+    let is_known = |id: &BrokerId| members.iter().any(|m| m.node.node == *id) || image.brokers.contains_key(id);
+    let (known, others): (Vec<BrokerId>, Vec<BrokerId>) = listed.iter().map(|(id, _)| *id).partition(is_known);
+    let was_single = voters.len() == 1 && known == voters && image.last_recovery().is_none();
+    others.into_iter().filter(|_| was_single && image.allows(Feature::ListedVoters)).map(|id| id.0).collect()
 }
 
 /// Updates the address of a member that has moved, once it answers there.

@@ -23,7 +23,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 
 /// Tells the controller this node's address, at each start. So the cluster follows a node that moved, and readmits one
-/// that was removed while it was away. Ends once the address is committed.
+/// that was removed while it was away. Ends once the address is committed, and the node waits for no vote.
 pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: watch::Receiver<bool>) {
     let mut report = WaitLogger::default();
     loop {
@@ -42,7 +42,15 @@ pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: wa
             told = join(&node, &config, via) => told,
         };
         match told {
-            Ok(_) if is_committed_member(&node, &config.cluster_listener.advertised).await => return,
+            Ok(_) if is_committed_member(&node, &config.cluster_listener.advertised).await => {
+                // A new controller cannot tell a silent replacement from a former voter, and may remove it.
+                while is_replacement(&node) && node.quorum.stale_ms().is_none() && !*stop.borrow() {
+                    tokio::time::sleep(ANNOUNCE_EVERY).await;
+                }
+                if !is_replacement(&node) {
+                    return;
+                }
+            }
             Ok(_) => {}
             Err(why) => report.log_reason(&format!("cannot tell the controller this node's address: {why}")),
         }
@@ -50,16 +58,17 @@ pub async fn announce(node: ClusterMember, config: Arc<NodeConfig>, mut stop: wa
     }
 }
 
-/// A deposed controller accepts a node on the strength of an entry that is never committed, so its word is not enough.
+/// Tells whether this node's id votes with another data directory.
+fn is_replacement(node: &ClusterMember) -> bool {
+    let members = node.quorum.status().members;
+    members.iter().any(|member| member.voter && member.node.node == node.me.node && member.node != node.me)
+}
+
+/// A deposed controller of release 0.5 accepts a node by an entry that is never committed, so its word is not enough.
 async fn is_committed_member(node: &ClusterMember, address: &str) -> bool {
-    let status = node.quorum.status();
-    if !status.members.iter().any(|member| member.node == node.me && member.address == address) {
-        return false;
-    }
-    if status.applied < status.last_log_index {
-        tokio::time::sleep(ANNOUNCE_EVERY).await;
-    }
-    node.quorum.status().applied >= status.last_log_index
+    let is_member = || node.quorum.status().members.iter().any(|m| m.node == node.me && m.address == address);
+    // Each join adds an entry, so nodes that asked again at once would keep each other behind on slow disks.
+    is_member() && node.quorum.await_applied(node.quorum.status().last_log_index, JOIN_TIMEOUT).await && is_member()
 }
 
 /// Asks one member after another to join, and follows their hints to the controller.

@@ -132,7 +132,7 @@ fn replacements(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
 /// leaves such a learner, and a node that is no broker has no registration to show it.
 ///
 /// A learner at another address that has copied entries from this controller is left out. It may be the voter's
-/// replacement, which is only silent for a while and would not ask to join again.
+/// replacement, which is only silent for a while.
 fn former_voters(status: &QuorumStatus) -> Vec<(QuorumMember, QuorumMember)> {
     let voter_of = |node| status.members.iter().find(|m| m.voter && m.node.node == node);
     let learners = status.members.iter().filter(|m| !m.voter && status.half_way.is_none());

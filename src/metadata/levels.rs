@@ -98,6 +98,7 @@ features! {
     6 RecoveryPoints "recovery points in active segments";
     /// After a crash, release 0.5 would not complete the exchange of the files.
     6 StoreRebuild "shortening the file of the metadata log";
+    6 ListedVoters "votes for the controllers that join a single node";
     /// The image keeps the forks of partitions, and committed offsets carry their topic id and epoch.
     6 Forks "positions that follow unclean elections and recreated topics";
 }

@@ -47,6 +47,7 @@ impl Command {
             Command::ChangeBucket(change) => of_bucket_change(change),
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
                 Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
+                Some(Kind::AwaitVoters(_)) => Some(Feature::ListedVoters),
                 Some(Kind::Schemas(_)) => Some(Feature::Schemas),
                 Some(Kind::History(_)) => Some(Feature::Forks),
             },

@@ -84,9 +84,10 @@ impl Recoverer {
         running.or_else(|| is_last.then(|| report::last(&image, true)).flatten())
     }
 
-    /// A survivor notices the loss of its quorum only after some seconds, so this waits for that.
+    /// A survivor notices the loss of its quorum only after some seconds, so this waits for that. A surviving
+    /// controller notices it first, and its followers as much later again.
     async fn roster(&self, lost: &BTreeSet<i32>, is_confirmed: bool) -> Result<Roster, Status> {
-        let deadline = clock::now() + CUT_OFF_AFTER * 2;
+        let deadline = clock::now() + CUT_OFF_AFTER * 3;
         loop {
             let responses = self.ask_members().await?;
             match roster::decide(&self.greeting(), &responses, lost) {

@@ -1,4 +1,5 @@
-//! Gives the former voters their votes back after a recovery, which has left its source as the only voter.
+//! Gives the former voters their votes back after a recovery, which has left its source as the only voter. The
+//! controllers that join a former single node get theirs in the same way.
 
 use crate::node::ClusterMember;
 use highwater_controller::error::PROPOSE_TIMEOUT;
@@ -22,7 +23,7 @@ pub(crate) async fn restore(node: &ClusterMember) {
     while let Some(step) = next_step(&quorum.image().recoveries, &quorum.status()) {
         let (taken, is_last) = match step {
             Step::SetVoters(voters) => {
-                logging::info!(voters = ?Vec::from_iter(voters.iter().map(|id| id.node.0)), "restoring the voters after a recovery");
+                logging::info!(voters = ?Vec::from_iter(voters.iter().map(|id| id.node.0)), "giving the awaited voters their votes");
                 // The metrics may not show the change yet.
                 (quorum.change_voters(voters, true).await.map_err(|error| error.to_string()), true)
             }
@@ -32,7 +33,7 @@ pub(crate) async fn restore(node: &ClusterMember) {
             }
         };
         if let Err(error) = &taken {
-            logging::warn!(error, "cannot restore the voters after a recovery; will try again");
+            logging::warn!(error, "cannot give the awaited voters their votes; will try again");
         }
         if is_last || taken.is_err() {
             return;
@@ -53,7 +54,11 @@ fn next_step(recoveries: &Recoveries, status: &QuorumStatus) -> Option<Step> {
     let is_fit = |member: &&QuorumMember| is_reachable(member) && is_caught_up(status, member);
     let returned =
         |node: &i32| status.members.iter().filter(is_fit).map(|member| member.node).find(|id| id.node.0 == *node);
-    let returned: BTreeSet<RaftNodeId> = recoveries.awaited_voters.iter().filter_map(returned).collect();
+    let mut returned: BTreeSet<RaftNodeId> = recoveries.awaited_voters.iter().filter_map(returned).collect();
+    // An even number of voters needs one more for its majority, and survives no more failures. So one node waits for the next.
+    if returned.len() < recoveries.awaited_voters.len() && (voters.len() + returned.len()).is_multiple_of(2) {
+        returned.pop_last();
+    }
     if !returned.is_empty() {
         return Some(Step::SetVoters(&voters | &returned));
     }
@@ -89,6 +94,14 @@ mod tests {
 
     fn voters(ids: &[u64]) -> Option<Step> {
         Some(Step::SetVoters(ids.iter().map(|id| (*id).into()).collect()))
+    }
+
+    #[test]
+    fn votes_return_in_pairs_until_the_last_one() {
+        assert_eq!(step(&[2, 3], None, &[1], &[2]), None);
+        assert_eq!(step(&[2, 3, 4, 5], None, &[1], &[2, 3, 4]), voters(&[1, 2, 3]));
+        assert_eq!(step(&[2, 3], None, &[1, 4], &[2]), voters(&[1, 2, 4]));
+        assert_eq!(step(&[2], None, &[1], &[2]), voters(&[1, 2]));
     }
 
     #[test]

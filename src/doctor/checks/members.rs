@@ -55,12 +55,13 @@ pub(crate) fn quorum(facts: &Facts) -> Vec<Finding> {
         facts.image.brokers.keys().find(|id| facts.responds(**id) && voters.iter().all(|voter| voter.node != **id));
     let add = spare.map_or_else(|| "highwater quorum describe".into(), |node| format!("highwater quorum add {node}"));
     if let awaited @ [first, ..] = &facts.image.recoveries.awaited_voters[..] {
+        let absent = awaited.iter().find(|node| !facts.responds(BrokerId(**node))).unwrap_or(first);
         found.push(
-            Finding::new(Warning, format!("Since the recovery, the quorum waits for {}.", named("voter", awaited)))
-                .because("Until then it survives fewer failures than before.")
+            Finding::new(Warning, format!("The quorum waits for {}.", named("voter", awaited)))
+                .because("Until then it survives fewer failures. They get their votes in pairs, to keep the number odd.")
                 .mend(format!(
-                    "Start each with an empty data directory, and it gets its vote back. If one will never return, run \
-                     `highwater quorum remove {first}` with its id."
+                    "Start the missing ones with empty data directories. If one will never come, give another node a vote \
+                     with `highwater quorum add`, and then run `highwater quorum remove {absent}` with its id."
                 ))
                 .run("highwater quorum describe"),
         );

@@ -11,6 +11,9 @@ impl Change<'_> {
     pub(super) fn change(&mut self, encoded: &[u8]) -> Result<Answer, MetadataError> {
         match stored::Change::decode(encoded).ok().and_then(|change| change.kind) {
             Some(Kind::Notes(change)) => self.image.change_notes(&change),
+            Some(Kind::AwaitVoters(awaited)) => {
+                Arc::make_mut(&mut self.image.recoveries).awaited_voters = awaited.nodes
+            }
             Some(Kind::EndWaitForVoter(node)) => self.image.end_wait_for_voter(BrokerId(node)),
             Some(Kind::Schemas(change)) => {
                 let applied = Arc::make_mut(&mut self.image.schemas).apply(&change);
