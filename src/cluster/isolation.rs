@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! no quorum ─→ Describe, at all nodes ─┬→ one knows of this broker's fence ─→ closed while that lasts
-//!                                      ├→ the silent ones could go on alone ─→ closed once, for some seconds
+//!                                      ├→ the silent ones could go on alone ─→ closed for some seconds, again and again
 //!                                      └→ neither ─→ open
 //! ```
 
@@ -25,7 +25,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause between two surveys grows, because during an outage of the controllers each broker asks all others.
 const SURVEY_PAUSES: Backoff = Backoff::from_millis(500, 10_000);
 
-/// The reason why the client listeners are closed.
+/// Between two closings the listeners are open for this many times as long. New clients may have come meanwhile.
+const OPEN_TIMES: u32 = 5;
+
+/// The reason why other brokers may lead in the place of this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
     Fenced { witness: BrokerId },
@@ -33,6 +36,7 @@ pub enum Isolation {
 }
 
 impl Isolation {
+    /// Tells whether the client listeners are closed at this time.
     pub fn holds_at(&self, now: Instant) -> bool {
         match self {
             Isolation::Fenced { .. } => true,
@@ -75,11 +79,13 @@ impl IsolationWatch {
     }
 
     async fn follow_outage(&self) {
-        let (mut pauses, mut closed_until) = (SURVEY_PAUSES, None);
+        let (mut pauses, mut closed_until) = (SURVEY_PAUSES, None::<Instant>);
         loop {
             // The first pause lets a broker that was only paused hear the controller again.
             sleep(pauses.next_pause()).await;
             let survey = self.survey().await;
+            let open_time = if survey.may_have_successors() { self.close_time * OPEN_TIMES } else { Duration::ZERO };
+            closed_until.take_if(|until| clock::now() >= *until + open_time);
             if survey.may_have_successors() {
                 closed_until.get_or_insert(clock::now() + self.close_time);
             }

@@ -28,6 +28,10 @@ const HEARTBEATS_MAX: usize = 4;
 /// Interval at which a repeated warning is logged again.
 const WARN_EVERY: Duration = Duration::from_secs(3);
 
+/// A broker that has taken no metadata for this long sends no heartbeats, so that the controller fences it. Its metadata
+/// disk may hang, and it would never hear of new leaders. A controller without a majority fences nobody.
+const DEAF_AFTER: Duration = Duration::from_secs(10);
+
 /// The broker epoch before the first registration.
 pub const NOT_REGISTERED: BrokerEpoch = BrokerEpoch(-1);
 
@@ -155,6 +159,10 @@ impl Session {
                 Ok(()) = ready.changed() => self.send_heartbeat(&sender),
                 Ok(()) = wants_shutdown.changed() => self.send_heartbeat(&sender),
                 _ = tick.tick() => {
+                    if self.is_deaf() {
+                        answered = clock::now();
+                        self.warn_once("this node takes no metadata; check the quorum, and the disk of data_dir".into());
+                    }
                     if clock::now().saturating_duration_since(answered) > self.parts.silence_max {
                         return SessionEnd::Broken(format!("controller {} does not answer", leader.node));
                     }
@@ -199,7 +207,14 @@ impl Session {
         }
     }
 
+    fn is_deaf(&self) -> bool {
+        self.parts.node.quorum.stale_ms().is_some_and(|ms| Duration::from_millis(ms) > DEAF_AFTER)
+    }
+
     fn send_heartbeat(&mut self, sender: &mpsc::Sender<Heartbeat>) {
+        if self.is_deaf() {
+            return;
+        }
         let Ok(permit) = sender.try_reserve() else { return };
         self.parts.canary.update(|report| report.note_heartbeat(self.parts.heartbeat_every));
         let report = self.parts.canary.report();

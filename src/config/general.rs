@@ -27,7 +27,7 @@ configs! {
     /// Threads that serve clients and followers; 0 means one for each core and each 64 MiB of memory, at most 16.
     /// Lower it on shared cores.
     DATA_THREADS: usize = define("highwater.data.threads", "0", int(0, 64));
-    /// How long a broker that is cut off from most nodes closes its client listeners; 0 means that it never does.
+    /// How long a broker that is cut off from most nodes closes its client listeners each time; 0 means that it never does.
     ISOLATED_CLOSE: Duration = define("highwater.isolated.close.ms", "10000", int(0, I32));
     /// How long after the last node's upgrade the controller finalizes it by itself; -1 leaves that to an operator.
     FINALIZE_AFTER: Option<Duration> = define("highwater.upgrade.finalize.after.ms", "-1", int(-1, 365 * 86_400_000));
