@@ -37,6 +37,7 @@ mod log_error;
 mod log_reader;
 pub mod log_store;
 mod log_writer;
+mod pair_map;
 mod patience;
 mod peer;
 pub(crate) mod recovery_files;

@@ -5,14 +5,14 @@
 use super::folder;
 use super::key_value::{KeyValueStore, Pairs, WriteBatch};
 use super::log_error::LogStoreError;
+use super::pair_map::PairMap;
 use super::reserve::Reserve;
 use super::sled_store::SyncFile;
 use highwater_platform::disk::{self, File};
 use highwater_platform::simulated;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::io;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 pub(super) struct SimulatedStore {
     dir: PathBuf,
-    map: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
+    map: PairMap,
     /// Each batch is its changes and their CRC-32, in bincode.
     file: File,
     sync: Mutex<SyncFile>,
@@ -38,7 +38,7 @@ impl SimulatedStore {
         }
         let file = File::open_or_create(&dir.join("db"))?;
         let bytes = disk::read_file(&dir.join("db"))?.unwrap_or_default();
-        let store = SimulatedStore { dir: dir.into(), map: Mutex::default(), file, sync: Mutex::new(sync), reserve };
+        let store = SimulatedStore { dir: dir.into(), map: PairMap::default(), file, sync: Mutex::new(sync), reserve };
         let mut rest = &bytes[..];
         while let Some((changes, after)) = decode(rest) {
             store.apply(changes);
@@ -53,13 +53,7 @@ impl SimulatedStore {
     }
 
     fn apply(&self, changes: Changes) {
-        let mut map = self.map.lock();
-        for (key, value) in changes {
-            match value {
-                Some(value) => map.insert(key, value),
-                None => map.remove(&key),
-            };
-        }
+        self.map.apply(changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into))));
     }
 
     fn append(&self, changes: &Changes) -> io::Result<()> {
@@ -80,13 +74,11 @@ fn decode(bytes: &[u8]) -> Option<(Changes, &[u8])> {
 
 impl KeyValueStore for SimulatedStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, LogStoreError> {
-        Ok(self.map.lock().get(key).cloned())
+        Ok(self.map.get(key))
     }
 
     fn range(&self, keys: Range<&[u8]>) -> Pairs<'_> {
-        let bounds = (Bound::Included(keys.start), Bound::Excluded(keys.end.max(keys.start)));
-        let pair = |(key, value): (&Vec<u8>, &Vec<u8>)| Ok((key.clone(), value.clone()));
-        Box::new(Vec::from_iter(self.map.lock().range::<[u8], _>(bounds).map(pair)).into_iter())
+        self.map.range(keys)
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), LogStoreError> {

@@ -18,11 +18,8 @@
 //! page, and no start opens the store again. Two rules guard against that:
 //! 1. Each batch is durable before the next one begins. sled's stable point stands still within a batch, so the headers
 //!    that a batch writes cover none of its own bytes.
-//! 2. Reads write too, because sled splits, merges and moves the pages that they pass. Those bytes are made durable
-//!    before a large batch, which can fill a segment. Truncations and purges read only one batch ahead.
-//!
-//! Readers never wait for a sync. So the rules do not cover a read beside a large batch, or reads that fill a whole
-//! segment between two batches.
+//! 2. Reads write too, because sled splits, merges and moves the pages that they pass. So readers get their pairs from
+//!    memory. Only the opening and the writer read sled, a little at a time and with syncs in between.
 //!
 //! sled hardly ever shortens its file. So after a burst the store copies its few keys into a new one:
 //!
@@ -33,6 +30,7 @@
 use super::folder;
 use super::key_value::{KeyValueStore, Pairs, WriteBatch};
 use super::log_error::LogStoreError;
+use super::pair_map::PairMap;
 use super::reserve::Reserve;
 use arc_swap::ArcSwap;
 use highwater_budget::{Share, pool};
@@ -40,6 +38,7 @@ use highwater_platform::disk::{self, File};
 use highwater_platform::{clock, threads};
 use highwater_telemetry::timings;
 use parking_lot::Mutex;
+use sled::IVec;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -61,8 +60,10 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
 /// The most bytes that sled writes for each byte it is given: it writes pages anew as they fill, and pads segments.
 const WRITES_PER_BYTE: u64 = 6;
-/// A batch with more changes is large. A smaller one has at most 64 KiB of values.
-const SMALL_BATCH_CHANGES: usize = 16;
+/// While the store is loaded, sled is flushed after this many keys, which is about one page.
+const LOAD_STEP_KEYS: usize = 16;
+/// The flushed bytes after which the load syncs.
+const LOAD_SYNC_BYTES: usize = SEGMENT_BYTES / 8;
 /// The space for a vote, an index, or deletions.
 const SMALL_WRITE_BYTES: u64 = 64 << 10;
 /// Blocks allocated behind the end of sled's file. With them a write succeeds even if others fill the disk between the
@@ -75,6 +76,7 @@ pub type SyncFile = Box<dyn FnMut(&File) -> io::Result<()> + Send>;
 pub(super) struct SledStore {
     dir: PathBuf,
     open: ArcSwap<OpenSled>,
+    pairs: PairMap,
     sync: Mutex<SyncFile>,
     reserve: Arc<Reserve>,
     rebuilt_at: Mutex<Option<Instant>>,
@@ -84,6 +86,27 @@ struct OpenSled {
     db: sled::Db,
     /// sled's file. fdatasync covers the whole file, whichever descriptor wrote it.
     file: File,
+}
+
+impl OpenSled {
+    /// Reads all pairs. The bytes that sled writes for that are durable afterwards.
+    fn load_pairs(&self, dir: &Path, reserve: &Reserve) -> Result<PairMap, LogStoreError> {
+        let (pairs, mut stored, mut unsynced_bytes) = (PairMap::default(), self.db.iter(), 0);
+        loop {
+            let step = stored.by_ref().take(LOAD_STEP_KEYS).collect::<Result<Vec<_>, _>>()?;
+            let is_last = step.len() < LOAD_STEP_KEYS;
+            pairs.apply(step.into_iter().map(|(key, value)| (key, Some(value))));
+            unsynced_bytes += self.db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(dir))?;
+            if is_last || unsynced_bytes >= LOAD_SYNC_BYTES {
+                self.file.sync_data().inspect_err(|error| folder::note_loss(dir, &error.to_string()))?;
+                reserve.make_room(SEGMENT_BYTES as u64);
+                unsynced_bytes = 0;
+            }
+            if is_last {
+                return Ok(pairs);
+            }
+        }
+    }
 }
 
 impl SledStore {
@@ -113,15 +136,24 @@ impl SledStore {
         let synced = [&file, &conf, &names].into_iter().try_for_each(File::sync_all);
         synced.inspect_err(|e| folder::note_loss(dir, &e.to_string()))?;
         file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
-        let open = ArcSwap::from_pointee(OpenSled { db, file });
-        Ok(SledStore { dir: dir.to_path_buf(), open, sync: Mutex::new(sync), reserve, rebuilt_at: Mutex::default() })
+        let open = OpenSled { db, file };
+        let (pairs, open) = (open.load_pairs(dir, &reserve)?, ArcSwap::from_pointee(open));
+        Ok(SledStore {
+            dir: dir.to_path_buf(),
+            open,
+            pairs,
+            sync: Mutex::new(sync),
+            reserve,
+            rebuilt_at: Mutex::default(),
+        })
     }
 
     /// Copies all keys into a new store in `folder`, durably.
     fn copy_to(&self, folder: &Path) -> Result<OpenSled, LogStoreError> {
         disk::remove_dir_all(folder)?;
         let copy = OpenSled { db: open_sled(folder)?, file: File::open(&folder.join("db"))? };
-        for pair in self.open.load().db.iter() {
+        // Each key begins with a letter.
+        for pair in self.pairs.range(&[][..]..&[u8::MAX][..]) {
             let (key, value) = pair?;
             copy.db.insert(key, value)?;
         }
@@ -140,19 +172,18 @@ impl SledStore {
 
 impl KeyValueStore for SledStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, LogStoreError> {
-        Ok(self.open.load().db.get(key)?.map(|value| value.to_vec()))
+        Ok(self.pairs.get(key))
     }
 
     fn range(&self, keys: Range<&[u8]>) -> Pairs<'_> {
-        let found = self.open.load().db.range(keys);
-        Box::new(found.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec())).map_err(LogStoreError::Sled)))
+        self.pairs.range(keys)
     }
 
     /// A loss is noted before the caller hears of it, because the process may end at once after that.
     fn write(&self, batch: WriteBatch) -> Result<(), LogStoreError> {
-        let is_large = batch.changes.len() > SMALL_BATCH_CHANGES;
-        let mut changes = sled::Batch::default();
-        for (key, value) in batch.changes {
+        let shared = batch.changes.into_iter().map(|(key, value)| (IVec::from(key), value.map(IVec::from)));
+        let (shared, mut changes) = (Vec::from_iter(shared), sled::Batch::default());
+        for (key, value) in shared.iter().cloned() {
             match value {
                 Some(value) => changes.insert(key, value),
                 None => changes.remove(key),
@@ -160,14 +191,14 @@ impl KeyValueStore for SledStore {
         }
         // Make room first, because sled takes no more after one refused write.
         self.reserve.make_room((batch.bytes as u64).saturating_mul(WRITES_PER_BYTE) + SMALL_WRITE_BYTES);
-        if is_large {
+        let (open, failed) = (self.open.load(), |error| LogStoreError::Sled(error).note_failed_write(&self.dir));
+        if shared.iter().any(|(_, value)| value.is_none()) {
+            // sled frees the pages that the last purge has emptied only when a read passes them.
+            open.db.first().map_err(failed)?;
             self.make_durable()?;
         }
-        self.open
-            .load()
-            .db
-            .apply_batch(changes)
-            .map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))?;
+        open.db.apply_batch(changes).map_err(failed)?;
+        self.pairs.apply(shared);
         self.make_durable()
     }
 
@@ -230,5 +261,26 @@ fn open_sled(dir: &Path) -> Result<sled::Db, LogStoreError> {
             }
             Err(e) => return Err(e.into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readers_make_sled_write_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = SledStore::open(folder.path(), Reserve::none(folder.path()), Box::new(|_| Ok(()))).unwrap();
+        let (open, mut bytes_of_direct_reads) = (store.open.load(), 0);
+        for key in 0..100 {
+            store.write(WriteBatch { changes: vec![(vec![key], Some(vec![key; 100]))], bytes: 0 }).unwrap();
+            assert_eq!(store.get(&[key]).unwrap(), Some(vec![key; 100]));
+            assert_eq!(store.range(&[0][..]..&[key][..]).rev().count(), usize::from(key));
+            assert_eq!(open.db.flush().unwrap(), 0, "bytes that no sync covers, after key {key}");
+            open.db.get([key]).unwrap();
+            bytes_of_direct_reads += open.db.flush().unwrap();
+        }
+        assert!(bytes_of_direct_reads > 0, "sled splits pages for its own readers");
     }
 }

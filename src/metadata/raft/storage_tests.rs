@@ -238,11 +238,11 @@ async fn no_segment_header_covers_a_segment_that_is_not_durable() {
     assert!(syncs.load(std::sync::atomic::Ordering::Relaxed) > 500);
 }
 
-/// The first sync covers what sled wrote for its readers. Votes and usual entries do not pay for it.
+/// The first sync covers the pages that sled has merged. Votes and entries do not pay for it.
 #[test]
-fn only_a_large_batch_has_a_sync_before_it() {
+fn only_a_removal_has_a_sync_before_it() {
     const VALUE: &[u8] = b"a value of the batch";
-    for (keys, expected) in [(16, vec![true]), (17, vec![false, true])] {
+    for (removals, expected) in [(0, vec![true]), (1, vec![false, true])] {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("db");
         let (report, has_batch_at_sync) = std::sync::mpsc::channel();
@@ -252,9 +252,10 @@ fn only_a_large_batch_has_a_sync_before_it() {
         };
         let store = SledStore::open(folder.path(), Reserve::none(folder.path()), Box::new(sync)).unwrap();
         let mut batch = WriteBatch::default();
-        (0..keys).for_each(|key| batch.insert(&[key], VALUE.to_vec()));
+        (1..20).for_each(|key| batch.insert(&[key], VALUE.to_vec()));
+        (0..removals).for_each(|key| batch.remove(vec![key]));
         store.write(batch).unwrap();
-        assert_eq!(has_batch_at_sync.try_iter().collect::<Vec<_>>(), expected, "{keys} keys");
+        assert_eq!(has_batch_at_sync.try_iter().collect::<Vec<_>>(), expected, "{removals} removals");
     }
 }
 
