@@ -15,6 +15,7 @@ use highwater_proto::admin::{
     self as proto, AlterReassignmentsRequest, AlterReassignmentsResponse, ListReassignmentsRequest,
     ListReassignmentsResponse, ReassignmentResult,
 };
+use highwater_text::words::named;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -57,7 +58,8 @@ impl Reassignments for ReassignmentsService {
         let image = self.parts.image();
         let moving = moving(&image, &request.into_inner());
         let told = self.ask(&moving).await;
-        let reassignments = moving.iter().map(|(name, id, partition)| row(name, *id, partition, &told)).collect();
+        let reassignments =
+            moving.iter().map(|(name, id, partition)| row(&image, name, *id, partition, &told)).collect();
         Ok(Response::new(ListReassignmentsResponse { reassignments }))
     }
 }
@@ -105,7 +107,39 @@ impl ReassignmentsService {
     }
 }
 
-fn row(topic: &str, id: TopicPartition, partition: &Partition, told: &StatesByReplica) -> proto::Reassignment {
+/// Returns the reason why a move cannot go on. It names no partition, so that equal reasons can be told once.
+fn obstacle(image: &Image, topic: &str, partition: &Partition) -> Option<String> {
+    let down = |brokers: &[BrokerId]| Vec::from_iter(brokers.iter().copied().filter(|id| !image.is_alive(*id)));
+    let elect = format!("`highwater topic elect {topic} --unclean` goes on without the missing records");
+    if partition.leader.is_none() {
+        let holders = partition.isr.iter().chain(&partition.elr).copied();
+        let is_lost =
+            |id: &BrokerId| image.last_recovery().is_some_and(|last| last.lost.iter().any(|it| it.id == id.0));
+        let holders = Vec::from_iter(holders.filter(|id| !(is_lost(id) && image.is_registered_before_recovery(*id))));
+        return Some(match holders.is_empty() {
+            true => format!("there is no leader to copy from, and no replica is known to have all records. {elect}"),
+            false => format!(
+                "there is no leader to copy from. Start {}. If that data is lost for good, {elect}",
+                named("broker", &holders)
+            ),
+        });
+    }
+    // Once the new replicas are in sync, the move waits only for those that stay.
+    let has_copied = partition.adding().iter().all(|id| partition.isr.contains(id));
+    let awaited = if has_copied { down(&partition.target()) } else { down(partition.adding()) };
+    (!awaited.is_empty()).then(|| {
+        let brokers = named("broker", &awaited);
+        format!("a replica is down. Start {brokers}, or choose other brokers with `highwater topic reassign {topic}`")
+    })
+}
+
+fn row(
+    image: &Image,
+    topic: &str,
+    id: TopicPartition,
+    partition: &Partition,
+    told: &StatesByReplica,
+) -> proto::Reassignment {
     let leader = partition.leader.and_then(|leader| told.get(&(leader, id))).filter(|state| state.is_leader);
     let left = leader.map(|leader| {
         let mut left = RemainingWork::default();
@@ -126,6 +160,7 @@ fn row(topic: &str, id: TopicPartition, partition: &Partition, told: &StatesByRe
         bytes_total: left.map(|left| left.bytes_total),
         bytes_left: left.map(|left| left.bytes_left),
         records_left: left.map(|left| left.records_left),
+        obstacle: obstacle(image, topic, partition),
     }
 }
 

@@ -1,13 +1,13 @@
 //! Shows the progress of long work: a bar on a terminal, and plain lines for logs and programs.
 
 use super::output::{self, Format};
-use super::reassignments::RemainingData;
+use super::reassignments::{RemainingData, obstacles};
 use highwater_platform::clock;
 use highwater_proto::admin::Reassignment;
 use highwater_text::escape::escaped;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -27,16 +27,27 @@ pub(crate) struct MoveProgress {
     bar: Option<ProgressBar>,
     /// The bytes of each move seen so far. A complete move leaves the list of reassignments, but still counts here.
     bytes_by_partition: BTreeMap<(String, i32), i64>,
+    /// The warnings of the last round. Each is printed once while it lasts.
+    obstacles: BTreeSet<String>,
 }
 
 impl MoveProgress {
     pub(crate) fn new(subject: &str, fields: Value, format: Format) -> MoveProgress {
         let bar = terminal_bar(subject, BYTES_TEMPLATE, format);
-        MoveProgress { subject: subject.into(), fields, format, bar, bytes_by_partition: BTreeMap::new() }
+        MoveProgress {
+            subject: subject.into(),
+            fields,
+            format,
+            bar,
+            bytes_by_partition: BTreeMap::new(),
+            obstacles: BTreeSet::new(),
+        }
     }
 
     /// Shows the moves under way. `partitions_left` also counts the partitions that have not begun to move.
     pub(crate) fn show(&mut self, partitions_left: usize, moves: &[Reassignment]) -> anyhow::Result<()> {
+        let told = std::mem::replace(&mut self.obstacles, obstacles(moves));
+        self.obstacles.difference(&told).for_each(|warning| self.note(warning));
         let left = RemainingData::of(moves);
         if let Some(bar) = self.bar.clone() {
             let (copied, total) = self.copied_and_total_bytes(moves);

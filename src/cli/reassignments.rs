@@ -4,6 +4,8 @@
 use super::cluster_access::{ReassignmentsClient, call_error};
 use highwater_proto::admin::{AlterReassignmentsRequest, Reassignment, ReassignmentChange};
 use highwater_text::amounts;
+use highwater_text::words::listed;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The data that moves still have to copy.
@@ -44,6 +46,17 @@ impl fmt::Display for RemainingData {
         }
         Ok(())
     }
+}
+
+/// Returns a warning for each reason why some of the moves stand still.
+pub(crate) fn obstacles(moves: &[Reassignment]) -> BTreeSet<String> {
+    let mut partitions = BTreeMap::<&str, Vec<String>>::new();
+    for moving in moves {
+        if let Some(obstacle) = &moving.obstacle {
+            partitions.entry(obstacle).or_default().push(format!("{}-{}", moving.topic, moving.partition));
+        }
+    }
+    partitions.into_iter().map(|(why, names)| format!("warning: {} cannot move: {why}", listed(names))).collect()
 }
 
 pub(crate) fn change(topic: &str, partition: i32, replicas: Vec<i32>) -> ReassignmentChange {

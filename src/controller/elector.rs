@@ -5,16 +5,21 @@
 
 use super::controller::Controller;
 use super::election::{self, PreferredElections};
+use super::moves;
+use super::plan::PARTITIONS_PER_COMMAND_MAX;
 use super::unclean::Leaderless;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_config::general::AUTO_LEADER_REBALANCE;
 use highwater_ids::*;
-use highwater_metadata::command::{Answer, Command, Election, ElectionReason};
+use highwater_metadata::command::{Answer, Command, Election, ElectionReason, ReassignmentChange};
 use highwater_metadata::event::Event;
+use highwater_metadata::image::Image;
 use highwater_metadata::update::Update;
 use highwater_platform::clock;
+use std::collections::BTreeSet;
+use std::time::Instant;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::watch;
 
@@ -25,6 +30,8 @@ const ROUNDS_MAX: usize = 4;
 struct Watched {
     preferred: PreferredElections,
     leaderless: Leaderless,
+    /// Partitions that may need [`moves::completion`].
+    moving: BTreeSet<TopicPartition>,
 }
 
 impl Controller {
@@ -83,6 +90,11 @@ impl Controller {
                     if !orphans.is_empty() {
                         rounds.push(Box::pin(self.elect_uncleanly(orphans)));
                     }
+                    watched.moving.retain(|id| moves::completion(&image, *id).is_some());
+                    if !watched.moving.is_empty() {
+                        let changes = watched.moving.iter().filter_map(|id| moves::completion(&image, *id));
+                        rounds.push(Box::pin(self.complete_moves(changes.take(PARTITIONS_PER_COMMAND_MAX).collect())));
+                    }
                 }
             }
         }
@@ -91,9 +103,12 @@ impl Controller {
     fn watch_all(&self) -> Watched {
         let (image, now) = (self.quorum.image(), clock::now());
         let hands_back = self.config.kafka.get(AUTO_LEADER_REBALANCE);
-        let mut watched = Watched { preferred: PreferredElections::new(hands_back), leaderless: Leaderless::default() };
-        watched.preferred.rebuild(&image, now);
-        watched.leaderless.rebuild(&image, now);
+        let mut watched = Watched {
+            preferred: PreferredElections::new(hands_back),
+            leaderless: Leaderless::default(),
+            moving: BTreeSet::new(),
+        };
+        watched.rebuild(&image, now);
         watched
     }
 
@@ -124,6 +139,12 @@ impl Controller {
         self.elect(elections.into_iter().flatten().collect(), "leaders elected uncleanly").await;
     }
 
+    async fn complete_moves(&self, changes: Vec<ReassignmentChange>) {
+        if let Err(error) = self.propose(Command::AlterReassignments { changes }).await {
+            logging::warn!(%error, "cannot complete the moves after an unclean election; will try again");
+        }
+    }
+
     async fn elect(&self, elections: Vec<Election>, what: &str) {
         if elections.is_empty() {
             return;
@@ -145,13 +166,20 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
 }
 
 impl Watched {
+    fn rebuild(&mut self, image: &Image, now: Instant) {
+        self.preferred.rebuild(image, now);
+        self.leaderless.rebuild(image, now);
+        for (topic, state) in &image.topics {
+            let moving = (0..).zip(state.partitions.iter()).filter(|(_, partition)| partition.reassignment.is_some());
+            self.moving.extend(moving.map(|(number, _)| TopicPartition::new(*topic, number)));
+        }
+    }
+
     fn observe(&mut self, update: &Update) {
         let now = clock::now();
         let image = &update.image;
         if update.resync {
-            self.preferred.rebuild(image, now);
-            self.leaderless.rebuild(image, now);
-            return;
+            return self.rebuild(image, now);
         }
         let mut changed = Vec::new();
         for event in update.events.iter() {
@@ -165,6 +193,7 @@ impl Watched {
             }
         }
         self.preferred.observe(image, changed.iter().copied(), now);
+        self.moving.extend(changed.iter().filter(|id| moves::completion(image, **id).is_some()));
         self.leaderless.observe(image, changed, now);
     }
 }

@@ -122,6 +122,18 @@ pub fn away(image: &Image, loads: &mut BTreeMap<BrokerId, Load>, broker: BrokerI
     Ok(plan(changes.into_iter().map(Ok)))
 }
 
+/// Returns the change that completes a move whose only target leads already. An unclean election leaves such a move,
+/// and no change of the ISR follows that would complete it.
+pub(crate) fn completion(image: &Image, id: TopicPartition) -> Option<ReassignmentChange> {
+    let partition = image.partition(id).filter(|partition| partition.reassignment.is_some())?;
+    let (target, partition_epoch) = (partition.target(), partition.partition_epoch);
+    (target == [partition.leader?]).then_some(ReassignmentChange {
+        partition: id,
+        partition_epoch,
+        replicas: Some(target),
+    })
+}
+
 fn too_few(broker: BrokerId, takers: usize, stuck: &BTreeMap<String, usize>) -> IntentError {
     let named =
         first_listed(stuck.iter().map(|(name, factor)| format!("{name} ({factor} replicas)")), TOPICS_NAMED_MAX);
@@ -169,7 +181,8 @@ pub(crate) fn unregister(image: &Image, broker: BrokerId, force: bool) -> Result
         .collect();
     if !only.is_empty() {
         return Err(IntentError::NotRemovable(format!(
-            "broker {broker} alone holds all that was acknowledged of {}: start it again and move its replicas away",
+            "broker {broker} alone holds all that was acknowledged of {}: start it again and move its replicas away. If \
+             its data is lost for good, `highwater topic elect TOPIC --unclean` goes on without those records",
             only.join(", ")
         )));
     }

@@ -16,7 +16,11 @@ pub(crate) async fn and_wait(brokers: &mut BrokersClient, broker: i32, format: F
     brokers.set_draining(SetDrainingRequest { broker, draining: true }).await.map_err(call_error)?;
     let mut left = leaders(brokers, broker).await?;
     if left > 0 {
-        output::note(&format!("waiting for {left} partitions that have no other replica in sync"));
+        output::note(&format!(
+            "waiting for {left} partitions that have no other replica in sync on an undrained broker. Start the brokers \
+             of their other replicas, which `highwater doctor` names. A partition with one replica never hands over: \
+             give it another with `highwater topic reassign`"
+        ));
     }
     let progress = CountProgress::new(&format!("broker {broker}"), "leaders moved", format);
     while left > 0 {

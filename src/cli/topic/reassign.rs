@@ -4,7 +4,7 @@ use super::move_plan;
 use crate::cluster_access::{ClusterAccess, ReassignmentsClient, call_error};
 use crate::output::{self, Format, Table, list, or_dash};
 use crate::progress::{MoveProgress, each_second};
-use crate::reassignments::{alter, change};
+use crate::reassignments::{alter, change, obstacles};
 use crate::{cells, json};
 use clap::Args;
 use highwater_proto::admin::{
@@ -164,5 +164,7 @@ fn print(moving: &[Reassignment]) -> anyhow::Result<()> {
             or_dash(r.records_left)
         ]);
     }
-    table.print()
+    table.print()?;
+    obstacles(moving).iter().for_each(|warning| output::note(warning));
+    Ok(())
 }

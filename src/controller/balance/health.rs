@@ -19,7 +19,7 @@ impl Health {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 moving += usize::from(partition.reassignment.is_some());
                 let fault = match partition.adding().iter().find(|broker| !image.is_active(**broker)) {
-                    _ if partition.leader.is_none() => "has no leader",
+                    _ if partition.leader.is_none() => "has no leader (`highwater doctor` says what to do)",
                     _ if partition.is_under_replicated() => "has a replica out of sync",
                     Some(_) => "is being moved to a broker that is down",
                     None => continue,
@@ -67,6 +67,6 @@ mod tests {
         assert!(!is_unchanged(&before, &image));
         assert_eq!(Health::of(&image).trouble.unwrap(), "t-1 has a replica out of sync");
         edit(&mut image, TopicPartition::new(id, 0), |p| p.leader = None);
-        assert_eq!(Health::of(&image).trouble.unwrap(), "2 partitions are unhealthy; t-0 has no leader");
+        assert!(Health::of(&image).trouble.unwrap().starts_with("2 partitions are unhealthy; t-0 has no leader"));
     }
 }
