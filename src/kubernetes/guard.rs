@@ -3,6 +3,8 @@
 //! ```text
 //! each round: release (StatefulSets, pods, verdicts) ─→ plan ─→ api (labels, then at most one pod)
 //! ```
+//!
+//! It also notes that the cluster has formed, so that pods with empty volumes form no second one.
 
 use super::api;
 use super::plan::{Release, Step, obstacle};
@@ -15,6 +17,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 const ROUND_EVERY: Duration = Duration::from_secs(1);
+/// The key in the guard's ConfigMap from which the nodes get `existing_cluster`.
+const EXISTING_CLUSTER: &str = "existing-cluster";
 /// The most connections of the readiness probe that one round closes.
 const ACCEPTS_MAX: usize = 128;
 
@@ -32,13 +36,15 @@ pub(crate) fn run(ready_address: SocketAddr, checksum: &str, stateful_sets: &[St
             if release.pods.iter().any(|pod| pod.is_outdated) {
                 ready_port = None;
             }
+            // A failure here must not hold up an update, which may be its repair.
+            let unnoted = note_formation(&namespace, &release).err().map(|error| format!(" Warning: {error:#}."));
             release::add_verdicts(&mut release.pods);
             let evictions = assign_budget(&namespace, &release)?;
             let step = release.next_step(clock::now().saturating_duration_since(changed_at));
             if matches!(step, Step::Done) && ready_port.is_none() {
                 ready_port = Some(listen(ready_address)?);
             }
-            Ok(format!("{}. {evictions}", perform(&namespace, step)?))
+            Ok(format!("{}. {evictions}{}", perform(&namespace, step)?, unnoted.unwrap_or_default()))
         });
         let news = round.unwrap_or_else(|error| format!("waiting: {error:#}"));
         if news != told {
@@ -50,6 +56,16 @@ pub(crate) fn run(ready_address: SocketAddr, checksum: &str, stateful_sets: &[St
         }
         threads::sleep(ROUND_EVERY);
     }
+}
+
+/// Notes that the cluster exists, once a pod is ready. The chart of release 0.5 has no ConfigMap for that.
+fn note_formation(namespace: &str, release: &Release) -> anyhow::Result<()> {
+    let Ok(name) = std::env::var("GUARD_CONFIG_MAP") else { return Ok(()) };
+    let path = format!("api/v1/namespaces/{namespace}/configmaps/{name}");
+    if release.pods.iter().any(|pod| pod.is_ready) && api::get(&path)?["data"][EXISTING_CLUSTER].is_null() {
+        api::call("PATCH", &path, Some(&json!({"data": {EXISTING_CLUSTER: "any"}})))?;
+    }
+    Ok(())
 }
 
 /// Opens the port of the guard's readiness probe, by which Helm and kubectl see that an update is complete.

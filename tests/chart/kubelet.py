@@ -197,6 +197,11 @@ class Pod:
             return re.sub(r"\$\$|\$\(([^)]*)\)", lambda it: "$" if it[0] == "$$" else variables.get(it[1], it[0]), text)
 
         for it in container.get("env", []):
+            if wanted := it.get("valueFrom", {}).get("configMapKeyRef"):
+                data = (self.api.call("GET", f"{CORE}/configmaps/{wanted['name']}") or {}).get("data", {})
+                if wanted["key"] in data or not wanted.get("optional"):
+                    variables[it["name"]] = data[wanted["key"]]
+                continue
             variables[it["name"]] = self.field(it["valueFrom"]) if "valueFrom" in it else expand(it.get("value", ""))
         binds = [("/usr", "usr", "ro"), ("/etc/alternatives", "etc/alternatives", "ro"), ("/dev", "dev", "rw")]
         binds += [(self.volumes[it["name"]], it["mountPath"][1:], "ro" if it.get("readOnly") else "rw")

@@ -72,6 +72,7 @@ fn the_chart_refuses_wrong_and_unsafe_values() {
         ("replica=4", "'replica' not allowed"),
         ("replicas=0", "/replicas"),
         ("voters=4", "/voters"),
+        ("existingCluster=mine", "/existingCluster"),
         ("persistence.size=20", "/persistence/size"),
         ("external.type=nodeport", "/external/type"),
         ("config.num.partitions=3", "/config/num"),
@@ -187,6 +188,12 @@ mod variants {
     #[ignore = "slow: .ci/slow runs it"]
     fn the_last_pod_with_a_volume_recovers_the_cluster() {
         play("recovery");
+    }
+
+    #[test]
+    #[ignore = "slow: .ci/slow runs it"]
+    fn an_empty_pod_of_a_rendered_chart_forms_no_second_cluster() {
+        play("from_git");
     }
 
     #[test]

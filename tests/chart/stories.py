@@ -339,21 +339,29 @@ def recovery():
     for one in lost:
         shutil.rmtree(one.volumes["data"] / "data")
         one.is_broken = False
-
-    def recover():
-        """An empty node may still join the controller that has lost its majority. The command is refused meanwhile."""
-        try:
-            plan = survivor.execute("highwater cluster recover --lost 1,2")
-            return survivor.execute(f"highwater cluster recover --lost 1,2 --execute {plan.split()[-1]}")
-        except AssertionError as refusal:
-            assert "nothing was changed" in str(refusal), refusal
-            return ""
-
-    wait_for("the cluster is recovered", lambda: "The cluster was recovered at" in recover())
+    token = survivor.execute("highwater cluster recover --lost 1,2").split()[-1]
+    assert "The cluster was recovered at" in survivor.execute(f"highwater cluster recover --lost 1,2 --execute {token}")
     wait_for_evictable([0, 1, 2])
     assert pod(0) is survivor
     assert_members(nodes=3, voters=3)
     load.check(inside)
+
+
+def from_git():
+    sync = "helm template highwater deploy/helm/highwater --no-hooks --set replicas=1 | kubectl apply -f -"
+    sh(sync)
+    wait_for_rollout()
+    step("the only voter loses its data, and the manifests are applied again")
+    first = pod(0)
+    first.is_broken = True
+    wait_for_guard("highwater-0 is not ready")
+    sh(sync)
+    shutil.rmtree(first.volumes["data"] / "data")
+    first.is_broken = False
+    wait_for("the node decides", lambda: first.is_ready or "existing_cluster" in first.readiness)
+    assert not first.is_ready, "the empty node has formed a second cluster"
+    type_in("new cluster")
+    wait_for("a new cluster forms", lambda: pod(0).is_ready)
 
 
 def released():
@@ -366,10 +374,12 @@ def released():
     pod(0).execute("highwater topic create strict --partitions 1 --config min.insync.replicas=3")
     assert_refused("image.tag=new", "strict-0 would be below")
     pod(0).execute("highwater topic delete strict")
-    for command, tag in [(f"{UPGRADE} --set image.tag=new", "new"), ("helm rollback highwater 1", "released")]:
+    upgrades = [(f"{UPGRADE} --set image.tag={tag}", tag) for tag in ["new", "released"]]
+    for command, tag in [*upgrades, ("helm rollback highwater 1", "released")]:
         step(command)
         sh(f"{command} --wait")
         assert all(pod(number).container["image"] == f"highwater:{tag}" for number in range(3))
+        assert ("HIGHWATER_EXISTING_CLUSTER=any" in pod(0).execute("env")) == command.startswith(UPGRADE)
         wait_for_evictable([0, 1, 2])
     load.check(inside)
     assert_clean_stops()
@@ -447,8 +457,9 @@ os.symlink(REPOSITORY / "deploy", "deploy")
 API = ControlPlane(DIRECTORY)
 NETWORK = Network(API)
 KUBELET = Kubelet(API, NETWORK, BINARY)
+STORIES = [life, failures, dedicated, released, recovery, from_git, security, one_node]
 try:
-    {story.__name__: story for story in [life, failures, dedicated, released, recovery, security, one_node]}[STORY]()
+    {story.__name__: story for story in STORIES}[STORY]()
 except Exception:
     print(sh("kubectl get pods,events"))
     for shown in KUBELET.named("")[-5:] + KUBELET.named("highwater-guard")[-1:]:

@@ -185,6 +185,7 @@ done
 on host-b 'systemctl start highwater'
 on host-c 'systemctl start highwater'
 on host-a "$(block deploy/systemd.md 'use the cluster')"
+expect '^HIGHWATER_EXISTING_CLUSTER=[0-9a-f]' on host-b "$(block deploy/systemd.md 'name the cluster')"
 
 echo "systemd replaces a killed node, and a new package neither restarts it nor changes its config"
 on host-b 'systemctl kill --signal KILL highwater'

@@ -5,6 +5,9 @@
 replicas: 3
 # The first pods also vote on the metadata: 3, 5 or 7. With fewer pods, the largest odd number of them votes.
 voters: 3
+# The id of the cluster, or `any`: pods with empty volumes then never form a new cluster. Default: `any`, from the time
+# at which the guard has seen a ready pod.
+existingCluster: ""
 
 controllers:
   # Runs the voters in pods of their own, as nodes 1000, 1001 and so on. It cannot change after the installation.

@@ -95,8 +95,21 @@ spec:
     - name: highwater
       {{- include "highwater.container" . | nindent 6 }}
       # The node is process 1. On SIGTERM it hands its leaderships over before it closes its ports.
-      command: [highwater, serve, --config, /run/highwater/highwater.toml]
+      command:
+        - bash
+        - -c
+        - |
+          # Release 0.5 would refuse the variable.
+          case $(highwater --version) in *" 0.5."*) unset HIGHWATER_EXISTING_CLUSTER ;; esac
+          exec highwater serve --config /run/highwater/highwater.toml
       env:
+        - name: HIGHWATER_EXISTING_CLUSTER
+          {{- with .Values.existingCluster }}
+          value: {{ quote . }}
+          {{- else }}
+          # Kubernetes reads the guard's note at each start of the container.
+          valueFrom: {configMapKeyRef: {name: {{ $name }}-guard, key: existing-cluster, optional: true}}
+          {{- end }}
         # The root of a volume belongs to root, so the node could not close it to other users.
         - {name: HIGHWATER_DATA_DIR, value: /var/lib/highwater/data}
         # For commands in `kubectl exec`.

@@ -5,6 +5,14 @@
 {{- $sets = append $sets $set.name -}}
 {{- range until (int $set.replicas) }}{{ $pods = append $pods (printf "%s-%d" $set.name (add $set.first .)) }}{{ end -}}
 {{- end -}}
+# The guard notes here that the cluster has formed. The chart renders no data, so no upgrade and no sync resets the note.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "highwater.labels" . | nindent 4 }}
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -20,6 +28,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "highwater.labels" . | nindent 4 }}
 rules:
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, patch], resourceNames: [{{ quote $name }}]}
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: {{ toJson $sets }}}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [""], resources: [pods], verbs: [patch, delete], resourceNames: {{ toJson $pods }}}
@@ -76,6 +85,8 @@ spec:
           command: {{ concat $command $sets | toJson }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # A variable, because the guard of release 0.5 would refuse another argument.
+            - {name: GUARD_CONFIG_MAP, value: {{ quote $name }}}
           readinessProbe:
             tcpSocket: {port: 9097}
             periodSeconds: 2
