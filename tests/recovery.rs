@@ -22,11 +22,11 @@ const LOAD_PAUSE: Duration = Duration::from_millis(100);
 /// The time for which an empty controller waits for a call. It is longer than a call can hang.
 const WAIT_FOR_CALLS_MS: i64 = 1_400;
 
-fn type_in(cluster: &Cluster, node: u16, command: &str) -> Finished {
+pub fn type_in(cluster: &Cluster, node: u16, command: &str) -> Finished {
     cluster.cli(node, &Vec::from_iter(command.split(' ')))
 }
 
-fn json(cluster: &Cluster, node: u16, command: &str) -> Value {
+pub fn json(cluster: &Cluster, node: u16, command: &str) -> Value {
     serde_json::from_str(&type_in(cluster, node, &format!("{command} -o json")).assert_ok(command).stdout()).unwrap()
 }
 
@@ -36,7 +36,7 @@ fn assert_refused(cluster: &Cluster, command: &str, words: &str) {
     assert!(!refused.ok() && refused.stderr().contains(words), "{command}: {}", refused.stderr());
 }
 
-fn wait_for_voters(cluster: &Cluster, node: u16, expected: &[i64]) {
+pub fn wait_for_voters(cluster: &Cluster, node: u16, expected: &[i64]) {
     wait_for(&format!("exactly the nodes {expected:?} vote"), DEADLINE, || {
         let quorum: Value = serde_json::from_str(&type_in(cluster, node, "quorum describe -o json").stdout()).ok()?;
         let voters = quorum["members"].as_array()?.iter().filter(|member| member["voter"] == true);

@@ -1,7 +1,8 @@
 """Cuts a leader off from other nodes, while a producer and a consumer that use only this broker still reach it.
 
-Arguments: the binary, and `all` or `controller` for the other end of the cut. Run it in new namespaces for the
-network, mounts and process ids. It is the router between the namespaces of three nodes.
+Arguments: the binary, and `all` or `controller` for the other end of the cut. `late` is like `all`, with a further
+producer that starts during the cut. Run it in new namespaces for the network, mounts and process ids. It is the router
+between the namespaces of three nodes.
 """
 
 import json
@@ -65,6 +66,8 @@ def find_controller(binary):
 def main(binary, other_end):
     assert os.getpid() == 1, "this script changes mounts and routes, so it needs namespaces of its own"
     shell("mount -t tmpfs tmpfs /run; echo 1 >/proc/sys/net/ipv4/ip_forward")
+    if other_end == "late":
+        os.environ["HIGHWATER_KAFKA_HIGHWATER_ISOLATED_CLOSE_MS"] = "3000"
     for node in HOSTS:
         start_node(binary, node)
     wait_for("all brokers listen", lambda: all(map(is_open, HOSTS)))
@@ -77,7 +80,7 @@ def main(binary, other_end):
     consumer = Consumer({**settings, "group.id": "readers", "enable.auto.commit": False})
     consumer.assign([TopicPartition("t", 0, 0)])
 
-    def pass_record(value):
+    def pass_record(value, producer=producer):
         producer.produce("t", value)
         assert producer.flush(DEADLINE_S) == 0, f"the producer is stuck with '{value}'"
         record = wait_for(f"the consumer reads '{value}'", lambda: consumer.poll(0.1))
@@ -87,10 +90,13 @@ def main(binary, other_end):
         return observer.list_topics("t", DEADLINE_S).topics["t"].partitions[0].leader
 
     pass_record("before the cut")
-    for other in [controller, third] if other_end == "all" else [controller]:
+    for other in [controller] if other_end == "controller" else [controller, third]:
         shell(f"iptables -A FORWARD -i to{leader} -o to{other} -j DROP")
         shell(f"iptables -A FORWARD -i to{other} -o to{leader} -j DROP")
     pass_record("during the cut")
+    if other_end == "late":
+        wait_for("the broker listens again", lambda: is_open(leader))
+        pass_record("from a new client", Producer({**settings, "acks": 1}))
     shell("iptables -F")
     observer = AdminClient({"bootstrap.servers": HOSTS[controller]})
     wait_for("the broker leads again", lambda: current_leader() == leader)

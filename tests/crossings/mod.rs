@@ -1,3 +1,4 @@
 //! Stories in which two features meet, such as a recovery and a link.
 
+mod forming;
 mod table;

@@ -1,6 +1,7 @@
 //! Brokers with a full, refusing or slow disk, and brokers that keep crashing.
 
 use super::{Alerts, DEADLINE, wait_for_verdict, wait_until_leading};
+use crate::recovery::json;
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::metrics::{get, scrape};
 use crate::support::powered::{PowerCutCluster, Under};
@@ -180,6 +181,28 @@ fn hang_a_disk_under_load(durability: &'static str, check_verdict: impl Fn(&Clus
     load.wait_acked_in(6, DEADLINE);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&powered.cluster.bootstrap(), "t", 6));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_broker_whose_metadata_disk_hangs_loses_its_leaderships() {
+    let mut powered = PowerCutCluster::new("frozen-metadata", 3);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 3);
+    let cluster = &powered.cluster;
+    let node: u16 = if json(cluster, 1, "quorum describe")["leader"] == 2 { 3 } else { 2 };
+    let wait_for_leading = |wanted: bool| {
+        wait_for(&format!("broker {node} leads: {wanted}"), DEADLINE, || {
+            let leads = json(cluster, 1, "broker list")["brokers"][usize::from(node) - 1]["leaders"] != 0;
+            (leads == wanted).then_some(())
+        });
+    };
+    wait_for_leading(true);
+    powered.set_faults(node, &[Fault::Frozen { below: powered.data(node).join("metadata") }]);
+    set_full(cluster, "1", false);
+    wait_for_leading(false);
+    powered.set_faults(node, &[]);
+    wait_for_leading(true);
 }
 
 /// An idle disk that hangs counts as slow before its canary fails.

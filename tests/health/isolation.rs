@@ -25,6 +25,12 @@ fn clients_leave_a_broker_that_is_cut_off_from_the_controller() {
     cut_off("controller");
 }
 
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_client_that_comes_to_a_cut_off_broker_later_leaves_it_and_loses_nothing() {
+    cut_off("late");
+}
+
 /// Pauses or kills nodes 2 and 3. Node 1 has the only replica of the topic "t", with one record.
 fn leave_one(fault: &str) -> Cluster {
     // The doctor of a node without a quorum judges only after the first ten seconds.
