@@ -47,7 +47,8 @@ pub(crate) async fn around(parts: &AdminParts, image: &Image, is_chosen: impl Fn
             problem: refusal.map(|error| error.to_string()).or_else(|| of_topic().find_map(|led| led.problem.clone())),
             warning: as_mirror
                 .or_else(|| of_topic().find_map(|led| led.warning.clone()))
-                .or_else(|| queues::partition_mismatch(image, &topic.name, target)),
+                .or_else(|| queues::partition_mismatch(image, &topic.name, target))
+                .or_else(|| queues::target_without_backup(image, &topic.name, target)),
             uncounted: of_topic().map(|led| led.uncounted).sum(),
             partition: 0,
         }

@@ -13,6 +13,7 @@ use super::memory::GroupMemory;
 use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
+use super::share::departures::Departures;
 use super::stored_names::StoredNames;
 use super::timers::{DueGroup, Millis, Timers};
 use super::unheard_statics::UnheardStatics;
@@ -54,6 +55,7 @@ pub(crate) struct GroupRuntime {
     pub memory: Arc<GroupMemory>,
     pub(super) stored_names: StoredNames,
     pub counts: GroupCounters,
+    pub(super) departures: Departures,
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
     pub(super) topic_creator: TopicCreator,
@@ -72,6 +74,7 @@ impl GroupRuntime {
         commits: mpsc::UnboundedSender<LedGroup>,
     ) -> Arc<GroupRuntime> {
         let runtime = Arc::new_cyclic(|weak_self: &Weak<GroupRuntime>| GroupRuntime {
+            departures: Departures::default(),
             broker,
             memory: GroupMemory::new(&settings.pools, broker),
             settings,

@@ -96,6 +96,8 @@ features! {
 
     /// Release 0.5 would cut a log and keep its recovery point, which then describes other records.
     6 RecoveryPoints "recovery points in active segments";
+    /// Release 0.5 would drop these fields, and take a range of used letters for all letters up to its end.
+    6 JobPositions "the workers of locks, and the positions of letters and deliveries";
     /// After a crash, release 0.5 would not complete the exchange of the files.
     6 StoreRebuild "shortening the file of the metadata log";
     6 ListedVoters "votes for the controllers that join a single node";

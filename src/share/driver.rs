@@ -1,6 +1,7 @@
 //! The task of one share partition. It does everything that has to wait, and ends when the share partition closes.
 
 mod jobs;
+mod lost_output;
 
 use super::dead_letters::writer::DeadLetterWriter;
 use super::error::ShareError;
@@ -12,6 +13,7 @@ use super::state_client::{StateClient, StateError, StateKey, StateRead, StateWri
 use super::stored::{Now, StoredState};
 use super::types::Rules;
 use highwater_budget::{Share, pool};
+use highwater_config::node::NodeConfig;
 use highwater_config::share::{OffsetReset, ShareDefaults};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
@@ -22,6 +24,7 @@ use highwater_platform::backoff::Backoff;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, random, simulated, threads};
+use highwater_proto::metadata::ShareState;
 use highwater_replica::error::PartitionError;
 use highwater_replica::request::OffsetSpec;
 use highwater_replica::watcher::Watcher;
@@ -55,6 +58,7 @@ const QUICK_ATTEMPTS: u32 = 100;
 
 /// The parts of the broker that all drivers use.
 pub(crate) struct Driver {
+    pub node: Arc<NodeConfig>,
     pub quorum: Quorum,
     pub defaults: ShareDefaults,
     pub states: StateClient,
@@ -123,6 +127,7 @@ impl Driver {
         let machine = self.blocking(move || stored.restore(&rules, Now::read(), random::between(0..u64::MAX))).await;
         share.update(|state| {
             (state.machine, state.job) = (machine, job);
+            state.machine.adopt_holders(share.leader_epoch);
             state.machine.set_ordered(state.rules.is_ordered);
             state.counts.dead = state.counts.dead.max(state.machine.unfinished().archiving.unsigned_abs());
             if state.phase == Phase::Loading {
@@ -132,9 +137,12 @@ impl Driver {
             if is_new {
                 state.machine.raise_version();
             } else {
-                state.lease = Some(lease);
+                (state.lease, state.inherited_end) = (Some(lease), share.source.status().log_end);
             }
-            share.follow_log(state).map(|()| state.wake_one())
+            share.follow_log(state).map(|()| {
+                state.machine.end_step_of_lost_records();
+                state.wake_one();
+            })
         })?;
         let store = async {
             if !is_new && share.leader_epoch > LeaderEpoch(0) {
@@ -151,7 +159,8 @@ impl Driver {
             ended = self.read_keys(share) => ended,
             ended = jobs::end_backoffs(share) => ended,
             ended = self.watch_holdup(share) => ended,
-            // Boxed, because it is large and seldom has work.
+            // Boxed, because they are large and seldom have work.
+            ended = Box::pin(self.repeat_lost_output(share)) => ended,
             ended = Box::pin(self.redrive(share)) => ended,
         }
     }
@@ -185,12 +194,18 @@ impl Driver {
         let (mut stored_version, mut sequence, mut base_sequence, mut attempts) = (0, 0, 0, 0);
         loop {
             let may_patch = self.quorum.image().allows(Feature::Jobs);
+            let stores_holders = self.quorum.image().allows(Feature::JobPositions);
             let unstored = share.update(|PartitionState { machine, .. }| {
                 let is_patch =
                     may_patch && machine.runs().len() as u64 > simulated::limit("whole runs", WHOLE_RUNS_MAX);
                 let form = if is_patch { StoredState::changes_of } else { StoredState::of };
-                (machine.version() > stored_version)
-                    .then(|| (machine.version(), machine.unstored().len(), form(machine, Now::read())))
+                (machine.version() > stored_version).then(|| {
+                    let mut state = form(machine, Now::read());
+                    if stores_holders {
+                        state.extras.holders = machine.holders(share.leader_epoch);
+                    }
+                    (machine.version(), machine.unstored().len(), state)
+                })
             });
             let Some((version, changes, state)) = unstored else {
                 share.changed.notified().await;
@@ -200,10 +215,13 @@ impl Driver {
             let (write, sent_at) =
                 (StateWrite { key: key.clone(), state_epoch, sequence, base_sequence, state }, clock::now());
             match self.states.write(write, attempts > 0).await {
-                Ok(job) => {
+                Ok(ShareState { job, departed, .. }) => {
                     (stored_version, base_sequence, attempts) = (version, sequence, 0);
                     let is_new_job = share.update(|state| {
                         state.machine.confirm_stored(changes);
+                        for member in &departed {
+                            state.machine.release_departed(member, &state.rules, clock::now());
+                        }
                         state.lease = Some(Lease { sent_at, answered_at: clock::now() });
                         state.wake_one();
                         std::mem::replace(&mut state.job, job) != state.job
@@ -254,6 +272,9 @@ impl Driver {
             let is_stored = |version| *share.stored.borrow() == Ok(version);
             let next_expiry = share.update(|state| {
                 state.configure(&rules);
+                if rules.is_ordered {
+                    state.machine.renew_stranded(|id| self.is_assigned(share, id), &rules, now);
+                }
                 state.machine.expire(&rules, now);
                 if rules.is_ordered {
                     state.machine.shorten_orphaned_locks(|id| self.is_member(share, id), &rules, clock::now());
@@ -301,6 +322,11 @@ impl Driver {
 
     fn is_member(&self, share: &SharePartition, id: &str) -> bool {
         self.quorum.image().share_group(&share.group).is_some_and(|group| group.has_member(id))
+    }
+
+    fn is_assigned(&self, share: &SharePartition, id: &str) -> bool {
+        let image = self.quorum.image();
+        image.share_group(&share.group).is_some_and(|group| group.assigned(id).any(|it| it == share.source.id))
     }
 
     /// Runs `job` on a thread that may wait for the disk. Never resolves if the node stops meanwhile.

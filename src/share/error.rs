@@ -20,9 +20,12 @@ pub enum ShareError {
     Unreadable(String),
     #[error("the acknowledgements are malformed: {0}")]
     Malformed(&'static str),
-    #[error("offset {0} has not been delivered, or only before the last change of leader")]
+    #[error("offset {0} has not been delivered")]
     NeverAcquired(Offset),
-    #[error("this member does not hold offset {0}; its lock may have expired (share.record.lock.duration.ms)")]
+    #[error(
+        "this member does not hold offset {0}; its lock may have expired (share.record.lock.duration.ms), or \
+         ended with a change of leader"
+    )]
     NotHeld(Offset),
     #[error("the group does not allow renewing locks (share.renew.acknowledge.enable)")]
     RenewDisabled,

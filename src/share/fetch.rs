@@ -129,11 +129,17 @@ impl Drop for PartitionFetch {
 
 /// Returns the reason why the fetch can acquire nothing now, if there is one. Begins to renew an old lease.
 fn obstacle(share: &SharePartition, state: &mut PartitionState, fetch: &Fetch) -> Result<Option<Progress>, ShareError> {
+    let member = &fetch.claim.member;
+    if state.machine.has_stranded(member) {
+        // A locked record whose key is unknown stops the whole partition.
+        let gone_end = if state.key_problem.is_some() { state.machine.end() } else { share.source.status().log_start };
+        state.machine.end_stranded(member, Offset::ZERO..gone_end, &state.rules, state.used_at);
+    }
     share.follow_log(state)?;
     if state.machine.unread_keys().is_some() {
         return Ok(Some(Progress::Loading));
     }
-    if !state.machine.has_work(state.readable_end, &state.rules) {
+    if !state.machine.has_work(state.readable_end, &state.rules) && !state.machine.has_stranded(member) {
         return Ok(Some(Progress::Done));
     }
     if !state.lease.is_some_and(|lease| lease.covers(fetch.began, state.used_at)) && !bugs::is(Bug::ConfirmBeforeStore)
@@ -160,7 +166,7 @@ fn acquire(
         let is_new = from == state.machine.end();
         let is_keyed = is_new && rules.is_ordered;
         let Some(window) = state.read_ahead.window_at(from, is_keyed) else {
-            if !is_new && rules.defers() {
+            if !is_new && rules.defers() && state.machine.runs().at(from).is_some_and(|run| run.is_available()) {
                 // Records that have waited must not keep new ones from the fetch, however slow their reads are.
                 let has_budget = scattered_bytes < SCATTERED_BYTES_MAX;
                 let is_left_out = !has_budget && delivery.end().is_some();
@@ -182,9 +188,7 @@ fn acquire(
             break;
         };
         match window.stretch_from(from) {
-            None => state.machine.skip(from..window.offsets.end),
-            Some(stretch) if from < stretch.offsets.start => state.machine.skip(from..stretch.offsets.start),
-            Some(stretch) => {
+            Some(stretch) if stretch.offsets.start <= from => {
                 let bytes = delivery.bytes_for(stretch);
                 if bytes > 0 && fetch.bytes > 0 && fetch.bytes + bytes > fetch.bytes_max {
                     fetch.claim.fill();
@@ -199,13 +203,19 @@ fn acquire(
                     delivery.add(window, stretch, locked);
                 }
             }
+            later => {
+                let gap = from..later.map_or(window.offsets.end, |stretch| stretch.offsets.start);
+                state.machine.end_stranded(&fetch.claim.member, gap.clone(), &rules, now);
+                state.machine.skip(gap);
+            }
         }
     }
     if !may_lend_windows() {
         delivery.release_windows();
     }
     let first_available = state.machine.runs().available_from(Offset::ZERO).next().map(|run| run.offsets.start);
-    state.read_ahead.trim(first_available.unwrap_or(state.machine.end()));
+    let wanted = first_available.into_iter().chain(state.machine.runs().first_stranded());
+    state.read_ahead.trim(wanted.fold(state.machine.end(), Offset::min));
     Ok(progress)
 }
 

@@ -5,11 +5,12 @@
 //! |---|---|
 //! | `fetch MEMBER COUNT [exactly]` | a fetch in the mode `batch_optimized`, or `record_limit` |
 //! | `ack MEMBER (KIND OFFSETS)…` | the acknowledgements of one request |
-//! | `close MEMBER`, `cut MEMBER`, `wait SECONDS` | the end of a session, or of its connection; time passes |
+//! | `close MEMBER`, `cut MEMBER`, `leave MEMBER` | the end of a session, of its connection, or of a membership |
+//! | `wait SECONDS MEMBER…` | time passes, and these members are alive |
 //! | `revive OFFSET`, `counts` | a redrive uses a letter; shows the unfinished records |
 //! | `skip OFFSETS`, `truncate OFFSET` | offsets without a record; a log that lost its end |
 //! | `letters` | the dead letters that are due are written |
-//! | `stored`, `failover` | shows the stored state; a new leader loads it |
+//! | `stored`, `failover`, `reload` | shows the stored state; a new leader loads it, or the same one |
 //! | `set RULE NUMBER` | a change of the group's configs |
 //!
 //! `GOLDEN=write cargo test --lib golden` rewrites the scripts. Read the difference before you keep it.
@@ -19,7 +20,7 @@ use super::claim::Claim;
 use super::machine::Machine;
 use super::stored::{Now, StoredState};
 use super::types::{Acquired, KeyHash, Rules};
-use highwater_ids::Offset;
+use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::{clock, disk};
 use std::ops::Range;
 use std::path::Path;
@@ -95,6 +96,7 @@ impl World {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["fetch", member, count, ref mode @ ..] => {
                 let claim = Claim::new(member.into(), count.parse().unwrap(), matches!(mode, ["exactly"]));
+                machine.end_stranded(&claim.member, Offset::ZERO..Offset::ZERO, rules, *now);
                 let acquired = fetch(machine, claim, rules, *now);
                 return acquired
                     .iter()
@@ -116,8 +118,9 @@ impl World {
                 return vec![format!("{:?}", machine.revive(offset, key_at(offset), rules))];
             }
             ["counts"] => return vec![format!("{:?}", machine.unfinished())],
-            ["wait", seconds] => {
+            ["wait", seconds, ref alive @ ..] => {
                 *now += Duration::from_secs(seconds.parse().unwrap());
+                machine.renew_stranded(|member| alive.contains(&member), rules, *now);
                 machine.expire(rules, *now);
                 machine.end_backoffs(*now);
             }
@@ -136,7 +139,13 @@ impl World {
                     .map(|it| format!("{}-{} {:?} {}", it.first, it.last, it.state, it.delivery_count));
                 return [format!("start {start}")].into_iter().chain(runs).collect();
             }
-            ["failover"] => *machine = StoredState::of(machine, both).restore(rules, both, 0),
+            [event @ ("failover" | "reload")] => {
+                let mut stored = StoredState::of(machine, both);
+                stored.extras.holders = machine.holders(LeaderEpoch(0));
+                *machine = stored.restore(rules, both, 0);
+                machine.adopt_holders(LeaderEpoch((event == "failover").into()));
+            }
+            ["leave", member] => machine.release_departed(member, rules, *now),
             ["set", "attempts", limit] => rules.delivery_limit = limit.parse().unwrap(),
             ["set", "locks", limit] => rules.unfinished_max = limit.parse().unwrap(),
             ["set", "renew", flag] => rules.allows_renew = flag == "1",

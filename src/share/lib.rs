@@ -22,6 +22,7 @@
 //! | `redrive` | makes dead records available again |
 //! | `schedule/` | delivers the records of schedule topics when they are due |
 //! | `transfer` | appends records to another partition exactly once, for those three |
+//! | `receipts` | the letters and copies that their target may still lose; pure |
 //! | `memory` | the sizes of the state, and the limits that the node's budget affords |
 //! | `lookup` | reads single records of the log |
 //! | `state_client` | ReadShareGroupState and WriteShareGroupState |
@@ -47,6 +48,7 @@ mod memory;
 mod model;
 pub mod partition;
 mod read_ahead;
+mod receipts;
 mod redrive;
 mod runs;
 pub mod schedule;

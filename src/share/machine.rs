@@ -10,17 +10,19 @@
 //! ```
 //!
 //! Only unfinished records take memory, and only they count against the limits. So one slow record stalls nothing.
-//! `order` has the part for ordered groups, and `dead` that for dead records.
+//! `order` has the part for ordered groups, `stranded` that for locks without a session, and `dead` that for dead
+//! records.
 
 pub(crate) mod dead;
 mod order;
+mod stranded;
 
 use super::acknowledgements::{Acknowledgement, Kind};
 use super::claim::Claim;
 use super::error::ShareError;
 use super::key_lines::Order;
 use super::memory::{KEY_BYTES, RUN_BYTES};
-use super::runs::{Run, Runs, State, Unfinished};
+use super::runs::{LockSession, Run, Runs, State, Unfinished};
 use super::types::{Acquired, DeathCause, KeyHash, Rules, ShareTotals};
 use highwater_ids::Offset;
 use highwater_metadata::share_state::RUNS_MAX;
@@ -137,6 +139,9 @@ impl Machine {
 
     /// Returns the first offset at or after `from` that the fetch may acquire. The log need not have it yet.
     pub(crate) fn next_offset(&self, from: Offset, claim: &Claim, rules: &Rules) -> Option<Offset> {
+        if let Some(run) = self.runs.stranded(&claim.member, from).next() {
+            return Some(run.offsets.start);
+        }
         // The retries after a back-off have mixed counts. Each count would otherwise end the fetch.
         let is_admitted = |delivery_count| !rules.defers() || claim.admits(delivery_count, rules);
         let mut available = self.runs.available_from(from).take(PASSED_RUNS_MAX);
@@ -162,14 +167,22 @@ impl Machine {
             let room = if claim.is_exact() { self.room(rules) } else { with_batch_max - self.counted(rules) };
             Run { offsets: self.end..self.end + room, state: State::Available, delivery_count: 0 }
         });
-        assert!(run.is_available(), "a record is locked for one member at a time");
-        let offered = (offsets.end.min(run.offsets.end) - offsets.start).min(HELD_MAX - self.unfinished().held());
+        let (session, room) = if run.stranded_with() == Some(&claim.member) {
+            (LockSession::Resumed, run.records())
+        } else {
+            assert!(run.is_available(), "a record is locked for one member at a time");
+            (LockSession::Open, HELD_MAX - self.unfinished().held())
+        };
+        let run = Run { delivery_count: run.counted_deliveries(), ..run };
+        let offered = (offsets.end.min(run.offsets.end) - offsets.start).min(room);
         let count = Some(claim.take(&run, offered, rules)).filter(|count| *count > 0)?;
         let offsets = offsets.start..offsets.start + count;
         let delivery_count = run.delivery_count.saturating_add(1);
-        self.runs.take(offsets.clone(), Run::is_available);
+        self.runs.take(offsets.clone(), |_| true);
         self.end = self.end.max(offsets.end);
-        self.lock(Run { offsets: offsets.clone(), delivery_count, ..run }, claim.member.clone(), rules, now);
+        let (member, until) = (claim.member.clone(), now + rules.lock_duration);
+        let state = State::Acquired { member, until, session, is_renewed: false };
+        self.lock(Run { offsets: offsets.clone(), state, delivery_count });
         self.counts.acquired += count.unsigned_abs();
         self.counts.redelivered += if delivery_count > 1 { count.unsigned_abs() } else { 0 };
         Some(Acquired { offsets, delivery_count })
@@ -177,11 +190,17 @@ impl Machine {
 
     /// Takes back records that never reached their member, so that they lose no attempt.
     pub(crate) fn withdraw(&mut self, member: &str, Acquired { offsets, delivery_count }: &Acquired) {
-        for run in
+        for mut run in
             self.runs.take(offsets.clone(), |run| run.is_held_by(member) && run.delivery_count == *delivery_count)
         {
             self.touch(run.offsets.clone());
-            self.runs.insert(Run { state: State::Available, delivery_count: delivery_count - 1, ..run });
+            if let State::Acquired { session: session @ LockSession::Resumed, .. } = &mut run.state {
+                // The member may still work on the earlier delivery. This one must not count.
+                *session = LockSession::OfFormerLeader;
+            } else {
+                (run.state, run.delivery_count) = (State::Available, delivery_count - 1);
+            }
+            self.runs.insert(run);
         }
     }
 
@@ -241,7 +260,9 @@ impl Machine {
                     }
                     Kind::Renew => {
                         self.counts.renewed += count;
-                        self.lock(run, member.clone(), rules, now);
+                        let (member, until) = (member.clone(), now + rules.lock_duration);
+                        let state = State::Acquired { member, until, session: LockSession::Open, is_renewed: true };
+                        self.lock(Run { state, ..run });
                     }
                 }
             }
@@ -260,6 +281,8 @@ impl Machine {
         let is_chosen = |run: &Run| run.locked_until().is_some() && member.is_none_or(|member| run.is_held_by(member));
         if !self.is_ordered() {
             self.counts.released += self.unlock(is_chosen, rules, now);
+        } else if let Some(member) = member {
+            self.strand(member);
         }
     }
 
@@ -298,13 +321,12 @@ impl Machine {
         self.raise_version();
     }
 
-    fn lock(&mut self, run: Run, member: Arc<str>, rules: &Rules, now: Instant) {
-        let until = now + rules.lock_duration;
-        self.next_expiry = Some(self.next_expiry.map_or(until, |next| next.min(until)));
+    fn lock(&mut self, run: Run) {
+        self.next_expiry = self.next_expiry.into_iter().chain(run.locked_until()).min();
         if self.is_ordered() {
             self.touch(run.offsets.clone());
         }
-        self.runs.insert(Run { state: State::Acquired { member, until }, ..run });
+        self.runs.insert(run);
     }
 
     fn check(&self, member: &str, acknowledgement: &Acknowledgement, rules: &Rules) -> Result<(), ShareError> {
@@ -334,7 +356,12 @@ impl Machine {
         for run in Vec::from_iter(self.runs.held().filter(|run| is_chosen(run)).cloned()) {
             count += run.records().unsigned_abs();
             self.runs.take(run.offsets.clone(), |_| true);
-            self.put_back(run, rules, now);
+            if run.session() == Some(LockSession::OfFormerLeader) {
+                self.touch(run.offsets.clone());
+                self.runs.insert(Run { delivery_count: run.counted_deliveries(), state: State::Available, ..run });
+            } else {
+                self.put_back(run, rules, now);
+            }
         }
         count
     }

@@ -61,11 +61,12 @@ impl Shares {
         let peers = Arc::new(Peers::of(quorum.clone()));
         let schedules = Schedules::new(config.clone(), quorum.clone(), local_partitions.clone(), peers.clone());
         let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
-        let redriver = Redriver::new(config, peers);
+        let redriver = Redriver::new(config.clone(), peers);
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max, pool(Share::Queues)));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());
         let driver = Driver {
+            node: config,
             quorum,
             defaults,
             states,
@@ -113,6 +114,17 @@ impl Shares {
             }
         }
         updated
+    }
+
+    /// Moves those `partitions` of an ordered group to the front in which the member has stranded locks, because no
+    /// other member can take their records. A new session strands the locks of the one before it.
+    pub fn resume_locks(&self, key: &SessionKey, is_new_session: bool, partitions: &mut [TopicPartition]) {
+        let mut shares = self.partitions_of(Some(&*key.group));
+        if is_new_session {
+            shares.iter().for_each(|share| share.update(|state| state.machine.strand(&key.member)));
+        }
+        shares.retain(|share| share.has_stranded(&key.member));
+        partitions.sort_by_key(|id| shares.binary_search_by_key(id, |share| share.source.id).is_err());
     }
 
     /// Counts a ShareAcknowledge in its session.

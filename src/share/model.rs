@@ -201,7 +201,7 @@ fn records_of(machine: &Machine) -> Vec<Record> {
     for run in machine.runs().iter() {
         records[run.offsets.start.0 as usize..run.offsets.end.0 as usize].fill(match &run.state {
             State::Available => Record::Available(run.delivery_count),
-            State::Acquired { member, until } => {
+            State::Acquired { member, until, .. } => {
                 Record::Acquired(run.delivery_count, MEMBERS.iter().position(|it| **it == **member).unwrap(), *until)
             }
             State::Archiving(_) => Record::Archiving(run.delivery_count),

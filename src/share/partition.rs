@@ -60,6 +60,8 @@ pub(super) struct PartitionState {
     pub read_error: Option<ShareError>,
     /// The high watermark, or the last stable offset under `read_committed`.
     pub readable_end: Offset,
+    /// Records below this offset may have been delivered before the load.
+    pub inherited_end: Offset,
     pub lease: Option<Lease>,
     /// The waiting fetches by their tickets. Bound: one for each connection.
     pub waiters: BTreeMap<u64, Arc<Notify>>,
@@ -133,6 +135,7 @@ impl SharePartition {
             disk_reads: [None; 2],
             read_error: None,
             readable_end: Offset::ZERO,
+            inherited_end: Offset::ZERO,
             lease: None,
             waiters: BTreeMap::new(),
             used_at: clock::now(),
@@ -176,7 +179,10 @@ impl SharePartition {
                 Phase::Serving => state.configure(rules),
             }
             state.used_at = clock::now();
-            state.machine.acknowledge(member, acknowledgements, rules, state.used_at)?;
+            state.machine.acknowledge(member, acknowledgements, rules, state.used_at).map_err(|error| match error {
+                ShareError::NeverAcquired(offset) if offset < state.inherited_end => ShareError::NotHeld(offset),
+                error => error,
+            })?;
             state.wake_one();
             Ok(self.confirmation(state))
         })
@@ -199,6 +205,10 @@ impl SharePartition {
 
     pub(super) fn has_locks_of(&self, member: &str) -> bool {
         self.state.lock().machine.runs().held().any(|run| run.is_held_by(member))
+    }
+
+    pub(super) fn has_stranded(&self, member: &Arc<str>) -> bool {
+        self.state.lock().machine.has_stranded(member)
     }
 
     /// Has the state written, because the response tells of a new or cancelled redrive.

@@ -8,18 +8,19 @@ use super::error::ShareError;
 use super::lookup::{BATCH_BYTES_MAX, for_each_head};
 use super::machine::dead::Revival;
 use super::partition::SharePartition;
+use super::receipts::{self, Receipt};
 use super::transfer::{self, SendError, Series};
 use super::types::KeyHash;
-use bytes::Bytes;
 use highwater_budget::{Portion, Share};
-use highwater_client::inter_broker::{PeerError, Peers};
-use highwater_client::messages::{FETCH_BY_ID, fetch_one, fetch_topic, fetched_one};
+use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
 use highwater_metadata::access::acl::Operation;
 use highwater_metadata::access::principal::Principal;
+use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_metadata::share_state::redrive::used_end;
+use highwater_metadata::levels::Feature;
+use highwater_metadata::share_state::redrive::{epoch_of, follow_forks, mark_used, unused_from};
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::{clock, threads};
@@ -32,9 +33,8 @@ use highwater_replica::error::PartitionError;
 use highwater_security::acl::authorizer::Authorizer;
 use highwater_security::acl::resource::Resource;
 use highwater_security::acl::settings::AclSettings;
-use highwater_wire::dead_letters::{REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER, REDRIVE_TAG};
+use highwater_wire::dead_letters::{REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER};
 use highwater_wire::error_code::{self, ErrorCode};
-use kafka_protocol::messages::fetch_request::FetchPartition;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -46,8 +46,6 @@ const LETTERS_MAX: usize = 500;
 const FETCH_BYTES: i32 = 1 << 20;
 /// The most steps under way on one broker.
 const STEPS_MAX: usize = 8;
-/// The most partitions of letters whose use a share partition remembers.
-const USED_RANGES_MAX: usize = 64;
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
@@ -121,16 +119,21 @@ impl Redriver {
     ) -> Result<(), StepError> {
         let _turn = self.steps.acquire().await;
         let _memory = self.memory.lease(2 * FETCH_BYTES as usize).await;
-        let mut progress = self.progress_of(share, job);
+        let (mut progress, mut ranges, image) = (self.progress_of(share, job), job.letters.clone(), self.peers.image());
+        let is_decided = follow_forks(&mut progress.used, &image) && follow_forks(&mut ranges, &image);
+        if !is_decided && !job.is_cancelled {
+            return Err(StepError::Letters("their partition has no leader since an unclean election".into()));
+        }
         if let Some(step) = progress.copies.clone().filter(|step| !step.offsets.is_empty()) {
             return self.send_copies(share, progress, &step, series).await;
         }
         let unused = |range: &LetterRange| {
-            let offsets = Offset(range.start.max(used_end(&progress, &range.partition)))..Offset(range.end);
+            let unused = unused_from(&progress, &range.partition, range.start);
+            let offsets = Offset(unused.start)..Offset(unused.end.min(range.end));
             let partition = partition_of(&range.partition).filter(|id| self.peers.image().partition(*id).is_some())?;
             (!offsets.is_empty()).then_some((partition, offsets))
         };
-        let Some((partition, offsets)) = job.letters.iter().find_map(unused).filter(|_| !job.is_cancelled) else {
+        let Some((partition, offsets)) = ranges.iter().find_map(unused).filter(|_| !job.is_cancelled) else {
             let letters = job.letters.iter().fold(0, |sum: u64, range| sum.saturating_add(range.count));
             let seen = progress.revived + progress.copied + progress.unfinished + progress.missing;
             progress.deleted = if job.is_cancelled { 0 } else { letters.saturating_sub(seen) };
@@ -144,9 +147,20 @@ impl Redriver {
         {
             self.require(job, Operation::Read, resource)?;
         }
+        let start = if image.allows(Feature::JobPositions) { offsets.start.0 } else { 0 };
+        let used_up_to = |end: Offset| {
+            let partition = Some(key_of(partition));
+            LetterRange { epoch: epoch_of(&partition, &image), partition, start, end: end.0, count: 0 }
+        };
         let (letters, end) = self.read_letters(share, partition, offsets).await?;
+        let is_lost = |letter: &Letter| {
+            let position = Position { partition: share.source.id, epoch: letter.epoch, offset: letter.offset + 1 };
+            matches!(image.continuity(position), Continuity::PartsAt(_))
+        };
         let originals = read_originals(share, &letters).await?;
         let original_of = |letter: &Letter| match originals.get(&letter.offset) {
+            Some(Original::Replaced) if is_lost(letter) => Original::Deleted,
+            // The record's own epoch is exact, also where the image has merged forks or never knew them.
             Some(Original::Found(_, epoch)) if *epoch > letter.epoch => Original::Deleted,
             original => original.copied().unwrap_or(Original::Deleted),
         };
@@ -155,7 +169,7 @@ impl Redriver {
         let copies = letters.iter().take_while(|letter| needs_copy(letter)).count();
         let mut outcome = Ok(true);
         if copies > 0 {
-            let (image, topic) = (self.peers.image(), &share.source.topic);
+            let topic = &share.source.topic;
             let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
             let is_deleted = |letter: &&Letter| matches!(original_of(letter), Original::Deleted);
             let copies = letters[..copies].iter().take_while(is_deleted).count();
@@ -171,7 +185,7 @@ impl Redriver {
             let places = letters[..copies].iter().map(|letter| letter.at);
             progress.copies = Some(series.next(progress.copies.as_ref(), share.source.id, places));
             (progress.copies_source, progress.copied) = (Some(key_of(partition)), progress.copied + copies as u64);
-            mark_used(&mut progress, partition, letters.get(copies).map_or(end, |next| next.at));
+            mark_used(&mut progress.used, used_up_to(letters.get(copies).map_or(end, |next| next.at)));
             store(share, progress);
             return Ok(());
         }
@@ -193,7 +207,7 @@ impl Redriver {
                 }
                 letters.next();
             }
-            mark_used(&mut progress, partition, letters.next().map_or(end, |next| next.at));
+            mark_used(&mut progress.used, used_up_to(letters.next().map_or(end, |next| next.at)));
             progress.problem = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
             state.machine.change_extras().redrive = Some(progress);
             state.wake_one();
@@ -244,24 +258,56 @@ impl Redriver {
         step: &Transfer,
         series: &mut Series,
     ) -> Result<(), StepError> {
-        let (places, mut batch) = (transfer::offsets_of(step), BatchBuilder::new());
-        let source = partition_of(&progress.copies_source).filter(|id| self.peers.image().partition(*id).is_some());
-        let mut rest = places[0]..places[places.len() - 1] + 1;
-        while let Some(source) = source.filter(|_| !rest.is_empty()) {
-            let (letters, end) = self.read_letters(share, source, rest.clone()).await?;
-            for Letter { offset, copy, .. } in letters {
+        let mut places = transfer::offsets_of(step);
+        // A letter that is not used any more was lost by its partition.
+        places.retain(|at| unused_from(&progress, &progress.copies_source, at.0).start > at.0);
+        let sent = match partition_of(&progress.copies_source) {
+            Some(letters) => self.copy(share, letters, &places, (series, step)).await,
+            None => Ok(()),
+        };
+        progress.copies = match sent {
+            Err(StepError::Copies(SendError::Overtaken)) => Some(series.next(None, share.source.id, places)),
+            sent => sent.map(|()| Some(Transfer { offsets: Vec::new(), ..step.clone() }))?,
+        };
+        store(share, progress);
+        Ok(())
+    }
+
+    /// Appends a copy again that the topic has lost. The step is not stored, so a change of leader may repeat it.
+    pub(crate) async fn copy_again(
+        &self,
+        share: &SharePartition,
+        lost: &Receipt,
+        step: &Transfer,
+    ) -> Result<(), StepError> {
+        let _turn = self.steps.acquire().await;
+        let _memory = self.memory.lease(2 * FETCH_BYTES as usize).await;
+        self.copy(share, lost.source.partition, &[lost.source.offset + -1], (&Series::default(), step)).await
+    }
+
+    /// Appends the copies of the letters from the first of `places` to the last, and notes their receipts.
+    async fn copy(
+        &self,
+        share: &SharePartition,
+        letters: TopicPartition,
+        places: &[Offset],
+        (series, step): (&Series, &Transfer),
+    ) -> Result<(), StepError> {
+        let (image, mut batch, mut copied) = (self.peers.image(), BatchBuilder::new(), Vec::new());
+        let mut rest = places.first().zip(places.last()).map(|(first, last)| *first..*last + 1).unwrap_or_default();
+        while !rest.is_empty() && image.partition(letters).is_some() {
+            let (read, end) = self.read_letters(share, letters, rest.clone()).await?;
+            for Letter { at, offset, copy, .. } in read {
                 let offset = offset.to_string();
                 let headers = [(REDRIVE_GROUP_HEADER, &*share.group), (REDRIVE_OFFSET_HEADER, &offset)];
                 let headers = headers.map(|(key, value)| (key, Some(value.as_bytes())));
                 batch.append(clock::wall_ms(), copy.key.as_deref(), copy.value.as_deref(), &headers);
+                copied.push((at, 0));
             }
             rest.start = end;
         }
-        progress.copies = match series.send(&self.peers, step, batch).await {
-            Err(SendError::Overtaken) => Some(series.next(None, share.source.id, places)),
-            sent => sent.map(|()| Some(Transfer { offsets: Vec::new(), ..step.clone() }))?,
-        };
-        store(share, progress);
+        let landed = series.send(&self.peers, step, batch).await?;
+        share.update(|state| receipts::add(state.machine.change_extras(), &image, letters, copied, landed));
         Ok(())
     }
 
@@ -272,14 +318,8 @@ impl Redriver {
         partition: TopicPartition,
         offsets: Range<Offset>,
     ) -> Result<(Vec<Letter>, Offset), StepError> {
-        let leader = self.peers.image().partition(partition).and_then(|found| found.leader);
-        let leader =
-            leader.ok_or_else(|| StepError::Letters(format!("partition {} has no leader", partition.partition)))?;
-        let asked = FetchPartition::default().with_partition(partition.partition).with_fetch_offset(offsets.start.0);
-        let request = fetch_one(fetch_topic(FETCH_BY_ID, "", partition.topic.0), asked, FETCH_BYTES);
-        let request = request.with_unknown_tagged_field(REDRIVE_TAG, Bytes::new());
-        let response = self.peers.call(leader, FETCH_BY_ID..=FETCH_BY_ID, &request).await;
-        let bytes = match fetched_one(response.map_err(|error: PeerError| StepError::Letters(error.to_string()))?) {
+        let response = transfer::fetch(&self.peers, partition, offsets.start, FETCH_BYTES).await;
+        let bytes = match response.map_err(|error| StepError::Letters(error.to_string()))? {
             (0, Some(data)) => data.records.unwrap_or_default(),
             (code, Some(data))
                 if code == ErrorCode::OffsetOutOfRange.code() && data.log_start_offset > offsets.start.0 =>
@@ -352,13 +392,6 @@ async fn read_originals(share: &SharePartition, letters: &[Letter]) -> Result<BT
         .map(|()| found)
     };
     Ok(threads::spawn_blocking(read).await.map_err(|_| ShareError::Unloaded)??)
-}
-
-fn mark_used(progress: &mut RedriveProgress, letters: TopicPartition, end: Offset) {
-    let partition = Some(key_of(letters));
-    progress.used.retain(|range| range.partition != partition);
-    progress.used.insert(0, LetterRange { partition, end: end.0, ..LetterRange::default() });
-    progress.used.truncate(USED_RANGES_MAX);
 }
 
 fn store(share: &SharePartition, progress: RedriveProgress) {

@@ -13,6 +13,8 @@ pub(crate) enum State {
     Acquired {
         member: Arc<str>,
         until: Instant,
+        session: LockSession,
+        is_renewed: bool,
     },
     /// The records wait for their dead letters.
     Archiving(DeathCause),
@@ -22,6 +24,17 @@ pub(crate) enum State {
     },
     /// The records wait for earlier records of their keys.
     Blocked,
+}
+
+/// The state of the share session that delivered a locked record. Clients acknowledge a record only in that session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LockSession {
+    Open,
+    /// The session is open, and has taken the lock over from a lost one.
+    Resumed,
+    /// The session is lost, although the partition has kept its leader.
+    Broken,
+    OfFormerLeader,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +60,23 @@ impl Run {
 
     pub(crate) fn is_held_by(&self, holder: &str) -> bool {
         matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
+    }
+
+    pub(crate) fn session(&self) -> Option<LockSession> {
+        if let State::Acquired { session, .. } = self.state { Some(session) } else { None }
+    }
+
+    /// Returns the member of a *stranded* lock, whose session is lost.
+    pub(crate) fn stranded_with(&self) -> Option<&Arc<str>> {
+        match &self.state {
+            State::Acquired { member, session: LockSession::Broken | LockSession::OfFormerLeader, .. } => Some(member),
+            _ => None,
+        }
+    }
+
+    /// Returns the deliveries that count against the limit. A change of leader is no failure of the record.
+    pub(crate) fn counted_deliveries(&self) -> i16 {
+        (self.delivery_count - i16::from(self.session() == Some(LockSession::OfFormerLeader))).max(0)
     }
 
     pub(crate) fn locked_until(&self) -> Option<Instant> {
@@ -89,13 +119,14 @@ impl Unfinished {
     }
 }
 
-/// Invariants: runs are not empty and do not overlap; `counts` is their sum; the three sets hold the starts of the runs
+/// Invariants: runs are not empty and do not overlap; `counts` is their sum; the four sets hold the starts of the runs
 /// in those states, so that no fetch has to pass 100,000 deferred runs.
 #[derive(Debug, Default)]
 pub(crate) struct Runs {
     by_start: BTreeMap<Offset, Run>,
     available: BTreeSet<Offset>,
     held: BTreeSet<Offset>,
+    stranded: BTreeSet<(Arc<str>, Offset)>,
     deferred: BTreeSet<(Instant, Offset)>,
     counts: Unfinished,
 }
@@ -133,6 +164,16 @@ impl Runs {
     /// Returns the acquired and the archiving runs.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Run> {
         self.held.iter().map(|start| &self.by_start[start])
+    }
+
+    /// Returns the member's stranded runs that begin at or after `from`.
+    pub(crate) fn stranded<'a>(&'a self, member: &Arc<str>, from: Offset) -> impl Iterator<Item = &'a Run> + use<'a> {
+        let starts = self.stranded.range((member.clone(), from)..=(member.clone(), Offset(i64::MAX)));
+        starts.map(|(_, start)| &self.by_start[start])
+    }
+
+    pub(crate) fn first_stranded(&self) -> Option<Offset> {
+        self.stranded.iter().map(|(_, start)| *start).min()
     }
 
     /// Returns the deferred run whose wait ends first, and that time.
@@ -187,6 +228,7 @@ impl Runs {
             State::Deferred { until } => self.deferred.insert((until, start)),
             State::Blocked => true,
         };
+        self.stranded.extend(run.stranded_with().map(|member| (member.clone(), start)));
         self.by_start.insert(start, run);
     }
 
@@ -199,6 +241,9 @@ impl Runs {
             State::Deferred { until } => self.deferred.remove(&(until, start)),
             State::Blocked => true,
         };
+        if let Some(member) = run.stranded_with() {
+            self.stranded.remove(&(member.clone(), start));
+        }
         self.by_start.remove(&start);
     }
 }

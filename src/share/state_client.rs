@@ -77,8 +77,8 @@ impl StateClient {
         self.ask(&self.reads, &key.group.clone(), is_retry, key).await
     }
 
-    /// Returns the partition's last redrive.
-    pub(crate) async fn write(&self, write: StateWrite, is_retry: bool) -> Result<Option<RedriveJob>, StateError> {
+    /// Returns the partition's last redrive, and the holders of locks that have left the group.
+    pub(crate) async fn write(&self, write: StateWrite, is_retry: bool) -> Result<ShareState, StateError> {
         self.ask(&self.writes, &write.key.group.clone(), is_retry, write).await
     }
 
@@ -127,10 +127,10 @@ impl Question for StateKey {
 }
 
 impl Question for StateWrite {
-    type Answer = Result<Option<RedriveJob>, StateError>;
+    type Answer = Result<ShareState, StateError>;
 
     fn bytes(&self) -> usize {
-        64 + self.key.group.len() + 20 * self.state.patch.runs.len()
+        64 + self.key.group.len() + 20 * self.state.patch.runs.len() + self.state.extras.encoded_len()
     }
 
     async fn send(peers: &Peers, broker: BrokerId, writes: Vec<StateWrite>) -> Result<Vec<Self::Answer>, PeerError> {
@@ -147,7 +147,7 @@ impl Question for StateWrite {
                 for row in &topic.partitions {
                     let partition = TopicPartition::new(TopicId(topic.topic_id), row.partition);
                     let tagged = check(row.error_code).and_then(|()| tagged_state(&row.unknown_tagged_fields));
-                    answers.insert((group, partition), tagged.map(|state| state.and_then(|state| state.job)));
+                    answers.insert((group, partition), tagged.map(Option::unwrap_or_default));
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Translates between a machine and the state that the group's coordinator keeps.
 
 use super::machine::Machine;
-use super::runs::{Run, Runs, State};
+use super::runs::{LockSession, Run, Runs, State};
 use super::types::{DeathCause, Rules};
 use highwater_ids::Offset;
 use highwater_metadata::share_state::patch::{ALL_OFFSETS, Patch, joined};
@@ -86,8 +86,13 @@ impl StoredState {
                     State::Deferred { until: after(time_ms - now.wall_ms, rules.longest_backoff()) }
                 }
                 RunState::Available => State::Available,
-                // No member has an empty id, so the lock can only expire.
-                RunState::Acquired => State::Acquired { member: "".into(), until: after(time_ms, LOCK_MAX) },
+                // No member has an empty id, so a lock without a stored holder can only expire.
+                RunState::Acquired => State::Acquired {
+                    member: "".into(),
+                    until: after(time_ms, LOCK_MAX),
+                    session: LockSession::Open,
+                    is_renewed: false,
+                },
                 RunState::Archiving if is_exhausted => State::Archiving(DeathCause::DeliveryLimit),
                 RunState::Archiving => State::Archiving(DeathCause::Rejected),
             };

@@ -10,7 +10,13 @@
 
 use bytes::Bytes;
 use highwater_client::inter_broker::{PeerError, Peers};
+use highwater_client::messages::{FETCH_BY_ID, fetch_one, fetch_topic, fetched_one};
+use highwater_config::node::NodeConfig;
+use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_metadata::history::Position;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::share_state::{from_steps, key_of, partition_of, to_steps};
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::{random, simulated};
@@ -18,14 +24,22 @@ use highwater_proto::metadata::Transfer;
 use highwater_records::batch::sequence_after;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::error::RecordError;
+use highwater_wire::dead_letters::REDRIVE_TAG;
 use highwater_wire::error_code::{self, ErrorCode};
+use kafka_protocol::messages::fetch_request::FetchPartition;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
 
 /// These versions name the topic by id, so records never reach a recreated topic that was not checked.
 const PRODUCE_VERSIONS: RangeInclusive<i16> = 13..=13;
 const ACKS_ALL: i16 = -1;
 const REPLICATION_TIMEOUT_MS: i32 = 5_000;
+/// After this time the image shows the replicas that have missed a record.
+const SETTLE_AFTER: Duration = Duration::from_secs(4);
+/// After this time the kernel has written a record of a page-cache topic.
+const WRITEBACK_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
@@ -72,9 +86,15 @@ impl Series {
         Transfer { producer_id, sequence, target: Some(key_of(target)), offsets }
     }
 
-    /// Returns once all in-sync replicas of the target have the records of a stored step.
-    pub(crate) async fn send(&self, peers: &Peers, step: &Transfer, batch: BatchBuilder) -> Result<(), SendError> {
-        let Some(target) = partition_of(&step.target).filter(|_| !batch.is_empty()) else { return Ok(()) };
+    /// Returns once all in-sync replicas of the target have the records of a stored step. The position is just before
+    /// the first of them, unless the batch is empty.
+    pub(crate) async fn send(
+        &self,
+        peers: &Peers,
+        step: &Transfer,
+        batch: BatchBuilder,
+    ) -> Result<Option<Position>, SendError> {
+        let Some(target) = partition_of(&step.target).filter(|_| !batch.is_empty()) else { return Ok(None) };
         if !self.has_begun {
             simulated::reached("step of a former leader");
         }
@@ -111,8 +131,13 @@ pub(crate) fn goes_to(step: &Transfer, topic: TopicId) -> bool {
 }
 
 /// Appends with acks=all, through the replica listener. This broker's own partitions take the same path.
-pub(crate) async fn produce(peers: &Peers, target: TopicPartition, batch: Bytes) -> Result<(), SendError> {
-    let leader = peers.image().partition(target).and_then(|found| found.leader);
+pub(crate) async fn produce(
+    peers: &Peers,
+    target: TopicPartition,
+    batch: Bytes,
+) -> Result<Option<Position>, SendError> {
+    let image = peers.image();
+    let leader = image.partition(target).and_then(|found| found.leader);
     let partition = PartitionProduceData::default().with_index(target.partition).with_records(Some(batch));
     let data = TopicProduceData::default().with_topic_id(target.topic.0).with_partition_data(vec![partition]);
     let request = ProduceRequest::default()
@@ -123,7 +148,39 @@ pub(crate) async fn produce(peers: &Peers, target: TopicPartition, batch: Bytes)
     let response = peers.call(leader.ok_or(SendError::NoLeader(target.partition))?, PRODUCE_VERSIONS, &request).await?;
     let result = response.responses.first().and_then(|topic| topic.partition_responses.first());
     match result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code) {
-        0 => Ok(()),
+        0 => Ok(result.and_then(|result| image.position(target, Offset(result.base_offset)))),
         code => Err(SendError::Refused(code)),
+    }
+}
+
+/// Reads like a consumer, through the replica listener. Returns the error code and the partition's response.
+pub(crate) async fn fetch(
+    peers: &Peers,
+    id: TopicPartition,
+    offset: Offset,
+    bytes_max: i32,
+) -> Result<(i16, Option<PartitionData>), SendError> {
+    let leader = peers.image().partition(id).and_then(|found| found.leader).ok_or(SendError::NoLeader(id.partition))?;
+    let asked = FetchPartition::default().with_partition(id.partition).with_fetch_offset(offset.0);
+    let request = fetch_one(fetch_topic(FETCH_BY_ID, "", id.topic.0), asked, bytes_max);
+    let request = request.with_unknown_tagged_field(REDRIVE_TAG, Bytes::new());
+    Ok(fetched_one(peers.call(leader, FETCH_BY_ID..=FETCH_BY_ID, &request).await?))
+}
+
+/// Whether every copy from which the target may go on has the records below `end`: all replicas, and the bucket if the
+/// target uploads. The records must be [`settling_time`] old.
+pub(crate) fn is_safe(image: &Image, target: TopicPartition, end: Offset) -> bool {
+    let Some((topic, state)) = image.topic(target.topic).zip(image.partition(target)) else { return true };
+    let is_uploaded = image.tiers.partitions.get(&target).is_some_and(|entry| entry.covered_end() >= end);
+    state.leader.is_some()
+        && state.isr.len() == state.replicas.len()
+        && (is_uploaded || !image.configs.is_uploading(&topic.name))
+}
+
+pub(crate) fn settling_time(image: &Image, node: &NodeConfig, target: TopicPartition) -> Duration {
+    let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
+    match image.topic(target.topic).map(|topic| layers.topic_config(&topic.name).durability) {
+        Some(Durability::PageCache) => WRITEBACK_AFTER,
+        _ => SETTLE_AFTER,
     }
 }

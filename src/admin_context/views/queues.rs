@@ -82,3 +82,13 @@ pub fn partition_mismatch(image: &Image, topic: &str, target: &str) -> Option<St
          reach another partition than its key has there."
     ))
 }
+
+/// Returns a sentence for the operator if only the schedule topic is backed up.
+pub fn target_without_backup(image: &Image, topic: &str, target: &str) -> Option<String> {
+    (image.configs.is_uploading(topic) && !image.configs.is_uploading(target)).then(|| {
+        format!(
+            "The target {target} has no backup, so {topic} keeps the delivered records until {target} deletes them, and \
+             a restore delivers them all again. Make {target} tiered too."
+        )
+    })
+}

@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use super::requests::{Description, Heartbeat};
-use crate::consumer::requests::{HeartbeatAnswer, JOIN};
+use crate::consumer::requests::{HeartbeatAnswer, JOIN, LEAVE};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::handle::{AnswerSender, GroupState};
@@ -27,11 +27,24 @@ impl Coordinator {
             if let Err(error) = check_share_group(state) {
                 return (Err(error), Vec::new());
             }
+            if is_join {
+                self.runtime.departures.remove(&beat.group, &beat.member);
+            } else if beat.epoch == LEAVE {
+                let mut holders = state.offsets.shares.all().values().flat_map(|stored| &stored.extras.holders);
+                if holders.any(|holder| holder.member == beat.member) {
+                    self.runtime.departures.add(&beat.group, &beat.member);
+                }
+            }
             let ticket = state.park(AnswerSender::Heartbeat(sender));
             let Machine::Share(group) = &mut state.machine else { unreachable!("the type was checked above") };
             (Ok(()), group.heartbeat(ticket, beat, now))
         })?;
         receiver.await.unwrap_or(Err(GroupError::NotCoordinator))
+    }
+
+    /// Whether a member that holds locks has left the group of its own accord.
+    pub fn has_departed(&self, group: &str, member: &str) -> bool {
+        self.runtime.departures.contains(group, member)
     }
 
     pub fn describe_share(&self, group: &str) -> Result<Description, GroupError> {

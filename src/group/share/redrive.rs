@@ -5,6 +5,7 @@ use super::states::{ShareStates, StateChanges};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use highwater_ids::TopicPartition;
+use highwater_metadata::share_state::redrive::follow_forks;
 use highwater_metadata::share_state::{NO_START, key_of};
 use highwater_proto::metadata::{LetterRange, PartitionRedrive, RedriveJob};
 
@@ -40,7 +41,10 @@ impl Coordinator {
         let parts = begun.map(|(partition, state)| PartitionRedrive {
             partition: Some(key_of(partition)),
             job: state.job,
-            progress: state.extras.redrive,
+            progress: state.extras.redrive.map(|mut progress| {
+                follow_forks(&mut progress.used, &self.runtime.image());
+                progress
+            }),
         });
         Ok(parts.collect())
     }

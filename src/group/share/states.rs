@@ -146,6 +146,9 @@ impl ShareStates {
         let read_topics: BTreeSet<TopicId> =
             self.states.iter().filter(|(_, state)| is_read(state)).map(|(id, _)| id.topic).collect();
         let with_work = self.states.iter().filter(|&(id, state)| {
+            if redrive::has_lost_output(&state.extras, image) {
+                return true;
+            }
             // The group began the topic, but its members left before they got to this partition.
             let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
             let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));

@@ -86,6 +86,11 @@ impl Configs {
         self.is_on(topic, topic_tiering::ENABLE)
     }
 
+    /// Whether the topic's new records go to the bucket.
+    pub fn is_uploading(&self, topic: &str) -> bool {
+        self.is_tiered(topic) && !self.is_on(topic, topic_tiering::COPY_DISABLE)
+    }
+
     /// Sets and deletes overrides of one resource.
     pub(super) fn change<'a>(
         &mut self,

@@ -1,7 +1,18 @@
 //! Reads the stored parts of a redrive, for the leaders that run it and for those who show it.
 
+use crate::history::{Continuity, Position};
+use crate::image::Image;
+use crate::levels::Feature;
+use crate::share_state::{from_steps, partition_of};
+use highwater_ids::{LeaderEpoch, Offset};
 use highwater_proto::admin::Redrive;
-use highwater_proto::metadata::{PartitionKey, PartitionRedrive, RedriveJob, RedriveProgress};
+use highwater_proto::metadata::{
+    LetterRange, PartitionKey, PartitionRedrive, RedriveJob, RedriveProgress, ShareExtras,
+};
+use std::ops::Range;
+
+/// The most ranges of used letters that a share partition remembers.
+const USED_RANGES_MAX: usize = 64;
 
 pub const RUNNING: &str = "running";
 /// A leader has not heard of the cancellation yet, and may still take a step.
@@ -14,9 +25,71 @@ pub fn is_open(job: &RedriveJob, progress: Option<&RedriveProgress>) -> bool {
     !progress.is_some_and(|progress| progress.job_id == job.id && progress.has_ended)
 }
 
-/// Returns the offset in a partition of letters below which all letters about the progress's partition are used.
-pub fn used_end(progress: &RedriveProgress, letters: &Option<PartitionKey>) -> i64 {
-    progress.used.iter().find(|range| range.partition == *letters).map_or(0, |range| range.end)
+/// Returns the first stretch at or after `from` in a partition of letters that no job of the progress has used.
+pub fn unused_from(progress: &RedriveProgress, letters: &Option<PartitionKey>, from: i64) -> Range<i64> {
+    let mut used = Vec::from_iter(progress.used.iter().filter(|range| range.partition == *letters));
+    used.sort_by_key(|range| range.start);
+    let mut start = from;
+    for range in used {
+        if range.start > start {
+            return start..range.start;
+        }
+        start = start.max(range.end);
+    }
+    start..i64::MAX
+}
+
+/// Notes that the letters of `new` are used. All ranges must have passed [`follow_forks`] with the same image.
+pub fn mark_used(used: &mut Vec<LetterRange>, mut new: LetterRange) {
+    used.retain(|old| {
+        let touches = old.partition == new.partition && old.start <= new.end && new.start <= old.end;
+        if touches {
+            (new.start, new.end) = (new.start.min(old.start), new.end.max(old.end));
+        }
+        !touches
+    });
+    used.insert(0, new);
+    // The oldest range joins its nearest neighbour, so that no letter is used twice.
+    if used.len() > USED_RANGES_MAX
+        && let Some(oldest) = used.pop()
+    {
+        let others = used.iter_mut().filter(|other| other.partition == oldest.partition);
+        if let Some(nearest) = others.min_by_key(|other| other.start.abs_diff(oldest.start)) {
+            (nearest.start, nearest.end) = (nearest.start.min(oldest.start), nearest.end.max(oldest.end));
+        }
+    }
+}
+
+/// Cuts the letters off the ranges that their partitions have lost, because new letters take those offsets. Returns
+/// false while that is undecided for some.
+pub fn follow_forks(ranges: &mut Vec<LetterRange>, image: &Image) -> bool {
+    let mut is_decided = true;
+    for range in ranges.iter_mut().filter(|_| image.allows(Feature::JobPositions)) {
+        let Some(partition) = partition_of(&range.partition) else { continue };
+        match image.continuity(Position { partition, epoch: LeaderEpoch(range.epoch), offset: Offset(range.end) }) {
+            Continuity::PartsAt(end) => range.end = end.0,
+            Continuity::Undecided => is_decided = false,
+            Continuity::Same | Continuity::OtherTopic => {}
+        }
+    }
+    ranges.retain(|range| range.start < range.end);
+    is_decided
+}
+
+/// Returns the epoch for a range of letters that the partition has now.
+pub fn epoch_of(letters: &Option<PartitionKey>, image: &Image) -> i32 {
+    let partition = partition_of(letters).filter(|_| image.allows(Feature::JobPositions));
+    partition.and_then(|id| image.position(id, Offset::ZERO)).map_or(0, |position| position.epoch.0)
+}
+
+/// Whether a partition has lost letters or copies that the leader of this state has to write again.
+pub fn has_lost_output(extras: &ShareExtras, image: &Image) -> bool {
+    extras.receipts.iter().any(|receipts| {
+        let Some(partition) = partition_of(&receipts.target) else { return false };
+        let offset = Offset(from_steps(&receipts.target_ends).fold(0, i64::max));
+        let end = Position { partition, epoch: LeaderEpoch(receipts.target_epoch), offset };
+        matches!(image.continuity(end), Continuity::PartsAt(_))
+    })
 }
 
 /// Sums up the newest job of a group. Returns `None` if it has had none.

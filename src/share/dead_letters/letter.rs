@@ -16,7 +16,7 @@ const RECORD_OVERHEAD_MAX: usize = 50;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DeadRecord {
     pub offset: Offset,
-    delivery_count: i16,
+    pub delivery_count: i16,
     cause: DeathCause,
 }
 

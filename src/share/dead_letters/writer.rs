@@ -5,6 +5,7 @@ use super::originals;
 use super::target::{Target, TargetError, TargetTopic};
 use crate::error::ShareError;
 use crate::partition::SharePartition;
+use crate::receipts;
 use crate::transfer::{self, SendError, Series};
 use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
@@ -136,7 +137,11 @@ impl DeadLetterWriter {
         };
         match series.send(&self.peers, &step, batch).await {
             Err(SendError::Overtaken) => drop(store(share, series.next(None, partition, offsets())).await?),
-            sent => sent.map(|()| finish(share, &records, true))?,
+            sent => {
+                let (landed, dead) = (sent?, records.iter().map(|record| (record.offset, record.delivery_count)));
+                share.update(|state| receipts::add(state.machine.change_extras(), &image, source.id, dead, landed));
+                finish(share, &records, true);
+            }
         }
         Ok(Outcome::Progress)
     }

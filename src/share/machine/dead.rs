@@ -4,6 +4,7 @@ use super::{Machine, UNSTORED_MAX};
 use crate::runs::{Run, State};
 use crate::types::{DeadRun, DeathCause, KeyHash, Rules};
 use highwater_ids::Offset;
+use highwater_metadata::share_state::{from_steps, to_steps};
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,24 @@ impl Machine {
             self.counts.dead_letters += if has_letters { run.records().unsigned_abs() } else { 0 };
             self.finish(run.offsets);
         }
+    }
+
+    /// Lets a finished record wait for its letter again, because the dead-letter topic has lost that.
+    pub(crate) fn owe_letter(&mut self, offset: Offset, delivery_count: i16, rules: &Rules) {
+        if offset < self.end && self.runs.at(offset).is_none() {
+            let is_exhausted = delivery_count >= rules.delivery_limit;
+            let state = State::Archiving(if is_exhausted { DeathCause::DeliveryLimit } else { DeathCause::Rejected });
+            self.touch(offset..self.start().max(offset + 1));
+            self.runs.insert(Run { offsets: offset..offset + 1, state, delivery_count });
+        }
+    }
+
+    /// Takes the records that the log has lost out of the step of letters. Others get their offsets, and the target would
+    /// drop the letters of those as a repetition.
+    pub(crate) fn end_step_of_lost_records(&mut self) {
+        let Some(step) = &mut self.extras.letters else { return };
+        let left = to_steps(from_steps(&step.offsets).filter(|offset| *offset < self.end.0));
+        step.offsets = left;
     }
 
     /// Makes a finished record available again, with all its attempts.

@@ -6,7 +6,7 @@
 use super::Machine;
 use crate::claim::Claim;
 use crate::key_lines::{KeyLines, Order};
-use crate::runs::{Run, State};
+use crate::runs::{LockSession, Run, State};
 use crate::types::{Acquired, Blocker, KeyHash, Rules};
 use highwater_ids::Offset;
 use std::ops::Range;
@@ -40,16 +40,17 @@ impl Machine {
         }
     }
 
-    /// Limits *orphaned* locks to the group's present lock duration. A former leader gave such a lock, or its member
-    /// has left the group, so no acknowledgement will end it. An operator can thus free keys that would wait for hours.
+    /// Limits locks to the group's present lock duration if a former leader gave them, or if their member has left the
+    /// group. No acknowledgement will end them. An operator can thus free keys that would wait for hours.
     pub(crate) fn shorten_orphaned_locks(&mut self, is_member: impl Fn(&str) -> bool, rules: &Rules, now: Instant) {
         let too_long = self.runs.held().filter(|run| run.locked_until() > Some(now + rules.lock_duration));
-        for run in Vec::from_iter(too_long.cloned()) {
-            if let State::Acquired { member, .. } = run.state.clone()
-                && !is_member(&member)
+        for mut run in Vec::from_iter(too_long.cloned()) {
+            if let State::Acquired { member, until, session, .. } = &mut run.state
+                && (*session == LockSession::OfFormerLeader || !is_member(member))
             {
+                *until = now + rules.lock_duration;
                 self.runs.take(run.offsets.clone(), |_| true);
-                self.lock(run, member, rules, now);
+                self.lock(run);
             }
         }
     }
@@ -118,7 +119,7 @@ impl Machine {
             State::Archiving(_) => "dead",
         };
         let orphaned_for = match &run.state {
-            State::Acquired { member, until } if !is_member(member) => Some(until.saturating_duration_since(now)),
+            State::Acquired { member, until, .. } if !is_member(member) => Some(until.saturating_duration_since(now)),
             _ => None,
         };
         Some(Blocker { offset, state, delivery_count: run.delivery_count, blocked: blocked.into(), orphaned_for })

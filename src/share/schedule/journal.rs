@@ -13,7 +13,7 @@ use crate::lookup::Piece;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::clock;
 use highwater_proto::metadata::schedule_entry::Kind;
-use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleStep};
+use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleStep, Transfer};
 use highwater_records::batch::BatchAt;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Records;
@@ -27,6 +27,8 @@ const STEP: Key = [0, 0, 0x48, 0x57];
 const CHECKPOINT: Key = [0, 0, 0x48, 0x58];
 const BLOCK: Key = [0, 0, 0x48, 0x59];
 pub(super) const READ_BYTES: usize = 1 << 20;
+/// Decoded steps take up to eight times their bytes.
+const STEPS_READ_BYTES: usize = 64 << 10;
 
 /// Appends the entries in this leader epoch, and waits until all in-sync replicas have them. Returns the first offset.
 pub(super) async fn append(
@@ -89,6 +91,19 @@ pub(super) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, 
         (end, length) = (start, length.saturating_mul(2));
     }
     Ok(tail)
+}
+
+/// Returns the steps with records in the next piece of the log, and the end of that piece.
+pub(super) fn read_steps(source: &Partition, from: Offset) -> Result<(Vec<Transfer>, Offset), ScheduleError> {
+    let (piece, mut steps) = (Piece::read(source, from, STEPS_READ_BYTES, false)?, Vec::new());
+    for found in piece.batches.iter().filter(|found| found.header.base_offset >= from) {
+        if let Some(Kind::Step(ScheduleStep { transfer, .. }) | Kind::Checkpoint(ScheduleCheckpoint { transfer, .. })) =
+            entry_in(&piece, found, &[STEP, CHECKPOINT])?
+        {
+            steps.extend(transfer.filter(|step| !step.offsets.is_empty()));
+        }
+    }
+    Ok((steps, piece.end))
 }
 
 pub(super) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleBlock, ScheduleError> {

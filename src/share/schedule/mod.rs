@@ -5,6 +5,7 @@
 //!    task ─→ scheduler ─→ index: the pending records by due time ─→ due_records: their bytes
 //!      ├→ clock: the time that most brokers agree on
 //!      ├→ journal: stores the step in the partition's own log, with acks=all
+//!      ├→ output: keeps delivered records until the target cannot lose them
 //!      └→ `transfer`: appends the records to the target, exactly once
 //! ```
 //!
@@ -15,6 +16,7 @@ pub mod clock;
 mod due_records;
 mod index;
 mod journal;
+mod output;
 mod scheduler;
 pub mod schedules;
 mod task;

@@ -3,12 +3,15 @@
 use super::due_records::{DueRecords, entry_of};
 use super::index::{Index, block_records, chunk_records};
 use super::journal::{self, READ_BYTES, Tail};
+use super::output::Output;
 use super::types::ScheduleError;
 use crate::lookup::{BATCH_BYTES_MAX, Piece, for_each_record};
 use crate::memory;
 use crate::transfer::offsets_of;
 use highwater_budget::{Lease, Share, pool};
 use highwater_ids::Offset;
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::partition_of;
 use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleChunk, Transfer};
 use highwater_records::builder::{BatchBuilder, RECORD_START_BYTES_MAX};
 use highwater_records::leased;
@@ -43,6 +46,7 @@ pub(super) struct Scheduler {
     pub transfer: Option<Transfer>,
     /// The offset of the journal entry that holds it.
     pub last_entry: Option<Offset>,
+    pub output: Output,
     /// The bytes that were scanned, and the records that were delivered, since the last checkpoint.
     since_checkpoint: (usize, usize),
     records: DueRecords,
@@ -64,14 +68,15 @@ impl Scheduler {
         source: Arc<Partition>,
         log: Range<Offset>,
         records: DueRecords,
+        image: &Image,
     ) -> Result<Scheduler, ScheduleError> {
         let Tail { checkpoint, steps, last } = journal::read_tail(&source, log.clone())?;
-        let ScheduleCheckpoint { scanned_end, mut transfer, chunks } = checkpoint.unwrap_or_default();
+        let ScheduleCheckpoint { scanned_end, mut transfer, chunks, mut output } = checkpoint.unwrap_or_default();
         let (mut index, scanned_end) = (Index::of(chunks), log.start.max(Offset(scanned_end)));
         let (mut delivered, mut stepped) = (BTreeSet::new(), 0);
         for step in steps.into_iter().rev() {
             index.advance(&step.taken);
-            transfer = step.transfer;
+            (transfer, output) = (step.transfer, step.output);
             let offsets = transfer.as_ref().map(offsets_of).unwrap_or_default();
             stepped += offsets.len();
             delivered.extend(offsets.into_iter().filter(|offset| *offset >= scanned_end));
@@ -85,6 +90,7 @@ impl Scheduler {
             delivered,
             loaded_end: log.end,
             log_start,
+            output: Output::load(output, transfer.as_ref().and_then(|step| partition_of(&step.target)), image),
             transfer,
             last_entry: last,
             since_checkpoint,
@@ -165,9 +171,8 @@ impl Scheduler {
         Ok(Some(Planned { offsets, taken: self.index.remove(&picks), batch }))
     }
 
-    /// Makes the batch of the step under way again.
-    pub(super) fn batch_again(&self, now_ms: i64) -> Result<BatchBuilder, ScheduleError> {
-        let offsets = self.step_under_way().map(offsets_of).unwrap_or_default();
+    /// Makes the batch of a stored step again.
+    pub(super) fn batch_again(&self, offsets: &[Offset], now_ms: i64) -> Result<BatchBuilder, ScheduleError> {
         let mut contents = BTreeMap::new();
         for_each_record(&self.source, BTreeSet::from_iter(offsets.iter().copied()), |offset, record| {
             contents.extend(record.map(|record| (offset, record.content().to_vec())));
@@ -210,11 +215,12 @@ impl Scheduler {
         self.index.seal(self.log_start, &mut |offset| journal::read_block(&self.source, offset))
     }
 
-    pub(super) fn checkpoint(&self) -> ScheduleCheckpoint {
+    pub(super) fn checkpoint(&self, image: &Image) -> ScheduleCheckpoint {
         ScheduleCheckpoint {
             scanned_end: self.scanned_end.0,
             transfer: self.transfer.clone(),
             chunks: self.index.chunks(),
+            output: self.output.stored(image),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The task that runs the schedule of one partition, in one leader epoch.
 
+mod repeat;
+
 use super::clock::ClusterClock;
 use super::due_records::DueRecords;
 use super::journal;
@@ -13,6 +15,7 @@ use highwater_config::node::NodeConfig;
 use highwater_config::schedule::PAUSED;
 use highwater_ids::*;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::share_state::partition_of;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, simulated, threads};
@@ -95,6 +98,7 @@ impl Task {
         let (mut series, mut batch, mut pauses) = (Series::default(), None, FAILURE_BACKOFF);
         let (mut stepped_at, mut caught_up_at, mut tended_at, mut trimmed_at) =
             (None, clock::now(), None, clock::now());
+        let mut repetition = None;
         loop {
             let began = clock::now();
             watcher.take();
@@ -104,11 +108,19 @@ impl Task {
             }
             let is_paused = self.shared.peers.image().configs.is_on(&self.source.topic, PAUSED);
             let has_records = scheduler.scanned_end < status.last_stable || scheduler.index.next_due_ms().is_some();
-            let has_work = has_records || scheduler.step_under_way().is_some();
+            let is_in_doubt = scheduler.output.is_in_doubt(&self.shared.peers.image());
+            let has_work = has_records || is_in_doubt || scheduler.step_under_way().is_some();
             let now_ms = has_work.then(|| self.shared.clock.now_ms()).flatten();
             let target = self.target();
             let mut problem = target.clone().err().or((has_work && now_ms.is_none()).then(|| NO_CLOCK.to_string()));
             let delivery = target.ok().zip(now_ms).filter(|_| !is_paused);
+
+            // Give the target the delivered records that it has lost, before any others.
+            let repeating = delivery.filter(|_| is_in_doubt);
+            if let Some(((target, _), now_ms)) = repeating {
+                (scheduler, problem) = Box::pin(self.repeat(scheduler, &mut repetition, target, now_ms)).await?;
+            }
+            let delivery = delivery.filter(|_| !is_in_doubt);
 
             // Scan new records, and begin a step with those that are due.
             let planning = delivery.filter(|_| scheduler.step_under_way().is_none());
@@ -138,8 +150,10 @@ impl Task {
                     Some(planned) => planned,
                     None => {
                         let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
+                        let offsets = scheduler.step_under_way().map(transfer::offsets_of).unwrap_or_default();
                         let records;
-                        (scheduler, records) = self.blocking(scheduler, move |it| it.batch_again(now_ms)).await?;
+                        (scheduler, records) =
+                            self.blocking(scheduler, move |it| it.batch_again(&offsets, now_ms)).await?;
                         memory.resize(2 * records.size() + CONNECTION_BYTES);
                         (records, memory)
                     }
@@ -156,7 +170,9 @@ impl Task {
                 self.store_step(&mut scheduler, BTreeMap::new()).await?;
             }
 
-            let is_behind = scheduler.step_under_way().is_some() || now_ms.is_some_and(|now| is_due(&scheduler, now));
+            let is_behind = repeating.is_some()
+                || scheduler.step_under_way().is_some()
+                || now_ms.is_some_and(|now| is_due(&scheduler, now));
             if !is_behind {
                 caught_up_at = began;
             }
@@ -200,7 +216,8 @@ impl Task {
         }
         let (source, log) = (self.source.clone(), self.status()?.log_start..end);
         let records = DueRecords::new(self.shared.kept_bytes.clone());
-        Ok(self.blocking((), move |()| Scheduler::load(source, log, records)).await?.1)
+        let image = self.shared.peers.image();
+        Ok(self.blocking((), move |()| Scheduler::load(source, log, records, &image)).await?.1)
     }
 
     /// Returns a sentence for the operator if the records cannot go to the target now.
@@ -225,11 +242,14 @@ impl Task {
         target: TopicPartition,
         records: BatchBuilder,
     ) -> Result<Result<(), String>, ScheduleError> {
+        if scheduler.output.is_in_doubt(&self.shared.peers.image()) {
+            return Ok(Ok(()));
+        }
         let (Some(step), count) = (&mut scheduler.transfer, records.len()) else { return Ok(Ok(())) };
         let last = match transfer::goes_to(step, target.topic) {
             false => Some(&*step),
             true => match series.send(&self.shared.peers, step, records).await {
-                Ok(()) => {
+                Ok(_) => {
                     step.offsets.clear();
                     self.shared.delivered.fetch_add(count as u64, Relaxed);
                     return Ok(Ok(()));
@@ -243,7 +263,11 @@ impl Task {
     }
 
     async fn store_step(&self, scheduler: &mut Scheduler, taken: BTreeMap<i64, u32>) -> Result<(), ScheduleError> {
-        let step = Kind::Step(ScheduleStep { transfer: scheduler.transfer.clone(), taken });
+        let (image, transfer) = (self.shared.peers.image(), scheduler.transfer.clone());
+        if let Some(target) = transfer.as_ref().and_then(|step| partition_of(&step.target)) {
+            scheduler.output.aim_at(target, &image);
+        }
+        let step = Kind::Step(ScheduleStep { transfer, taken, output: scheduler.output.stored(&image) });
         scheduler.last_entry = Some(journal::append(&self.source, self.epoch, vec![step]).await?);
         Ok(())
     }
@@ -256,12 +280,12 @@ impl Task {
                 journal::append(&self.source, self.epoch, blocks.into_iter().map(Kind::Block).collect()).await?;
             scheduler.index.add_chunk(ScheduleChunk { first_block: first.0, ..chunk });
         }
-        let checkpoint = Kind::Checkpoint(scheduler.checkpoint());
+        let checkpoint = Kind::Checkpoint(scheduler.checkpoint(&self.shared.peers.image()));
         scheduler.last_entry = Some(journal::append(&self.source, self.epoch, vec![checkpoint]).await?);
         Ok(scheduler)
     }
 
-    /// Updates the statistics. If it `trims`, it also deletes the delivered records at the start of the log.
+    /// Updates the statistics. If it `trims`, it also deletes the settled records at the start of the log.
     async fn tend(
         &mut self,
         mut scheduler: Scheduler,
@@ -273,7 +297,11 @@ impl Task {
         let (oldest, source) = (scheduler.oldest(), self.source.clone());
         // The last entry stays, so that the next leader goes on with the same producer id.
         let start = [oldest, scheduler.last_entry].into_iter().flatten().fold(scheduler.scanned_end, Offset::min);
-        if trims && start > scheduler.log_start {
+        let steps_end =
+            scheduler.last_entry.map_or(start, |last| last + i64::from(scheduler.step_under_way().is_none()));
+        let (broker, present) = ((&*self.shared.peers, &*self.shared.node), (steps_end, start));
+        let start = if trims { Box::pin(scheduler.output.settle(broker, &source.topic, present)).await } else { None };
+        if let Some(start) = start.filter(|start| *start > scheduler.log_start) {
             let source = source.clone();
             self.blocking((), move |()| Ok(source.delete_records(start)?)).await?;
             scheduler.log_start = start;

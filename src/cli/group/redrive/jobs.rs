@@ -10,7 +10,7 @@ use highwater_client::group::coordinator::Coordinator;
 use highwater_client::messages::text;
 use highwater_client::metadata::Metadata;
 use highwater_ids::{TopicId, TopicPartition};
-use highwater_metadata::share_state::redrive::{self, used_end};
+use highwater_metadata::share_state::redrive::{self, unused_from};
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_proto::admin::Redrive;
 use highwater_proto::metadata::{RedriveProgress, RedriveRequest, RedriveStatus};
@@ -59,7 +59,9 @@ impl Status {
         let source =
             topic.zip(letter.source.partition.try_into().ok()).map(|(id, n)| TopicPartition::new(TopicId(id), n));
         match source.and_then(|source| self.progress.get_key_value(&source)) {
-            Some((_, progress)) if record.offset < used_end(progress, &Some(key_of(place))) => Use::Used,
+            Some((_, progress)) if record.offset < unused_from(progress, &Some(key_of(place)), record.offset).start => {
+                Use::Used
+            }
             Some((source, _)) => Use::Revivable(*source),
             None => Use::Untrusted,
         }

@@ -49,7 +49,7 @@ struct Found {
     revivable: BTreeMap<TopicPartition, Vec<LetterRange>>,
     count: u64,
     untrusted: u64,
-    /// Letters before the last one that a job has used.
+    /// Letters that a job has used.
     passed: u64,
     /// For each partition of letters: the offset before which a finished job leaves no letter of the group.
     settled: BTreeMap<usize, i64>,
@@ -188,7 +188,7 @@ impl Found {
         let (ranges, partition) = (self.revivable.entry(source).or_default(), Some(key_of(place)));
         match ranges.last_mut().filter(|last| last.partition == partition) {
             Some(last) => (last.end, last.count) = (offset + 1, last.count + 1),
-            None => ranges.push(LetterRange { partition, start: offset, end: offset + 1, count: 1 }),
+            None => ranges.push(LetterRange { partition, start: offset, end: offset + 1, count: 1, epoch: 0 }),
         }
         self.count += 1;
     }

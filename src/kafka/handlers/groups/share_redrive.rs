@@ -6,6 +6,7 @@ use crate::context::RequestContext;
 use crate::errors::{self, Code, ErrorReply};
 use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::partition_of;
+use highwater_metadata::share_state::redrive::epoch_of;
 use highwater_platform::clock;
 use highwater_proto::metadata::{LetterRange, PartitionRedrive, RedriveJob, RedriveRequest};
 
@@ -22,7 +23,8 @@ pub(super) async fn apply(context: &RequestContext, group: &str, request: Redriv
             && partition_of(&range.partition).is_some_and(|id| image.partition(id).is_some())
     };
     let part = |part: PartitionRedrive| {
-        let letters = part.job?.letters;
+        let mut letters = part.job?.letters;
+        letters.iter_mut().for_each(|range| range.epoch = epoch_of(&range.partition, &image));
         (letters.len() <= RANGES_MAX && letters.iter().all(is_valid))
             .then_some((partition_of(&part.partition)?, letters))
     };

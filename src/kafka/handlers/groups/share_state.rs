@@ -17,6 +17,7 @@ use kafka_protocol::messages::write_share_group_state_request::{PartitionData, S
 use kafka_protocol::messages::write_share_group_state_response as write_response;
 use kafka_protocol::messages::*;
 use prost::Message;
+use std::collections::BTreeSet;
 
 pub(crate) async fn read(
     context: &RequestContext,
@@ -72,6 +73,10 @@ pub(crate) async fn write(
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|row| state_write(TopicId(topic.topic_id), row)))
         .collect();
+    let holders = writes.iter().flatten().flat_map(|write| &write.extras.holders);
+    let stranded = holders.filter(|holder| holder.leader_epoch.is_none()).map(|holder| holder.member.clone());
+    let departed: BTreeSet<String> =
+        stranded.filter(|member| context.services.groups.has_departed(&request.group_id, member)).collect();
     let outcome = match writes {
         Some(writes) => context.services.groups.write_share_state(&request.group_id, writes).await,
         None => Err(GroupError::InvalidRequest("a write lacks its sequence number, or has an unknown delivery state")),
@@ -81,10 +86,12 @@ pub(crate) async fn write(
         let rows = topic.partitions.iter().zip(&mut outcomes).map(|(asked, outcome)| {
             let row = write_response::PartitionResult::default().with_partition(asked.partition);
             match outcome {
-                Ok(None) => row,
+                Ok(None) if departed.is_empty() => row,
                 Ok(job) => row.with_unknown_tagged_field(
                     STATE_TAG,
-                    ShareState { job, ..ShareState::default() }.encode_to_vec().into(),
+                    ShareState { job, departed: departed.iter().cloned().collect(), ..ShareState::default() }
+                        .encode_to_vec()
+                        .into(),
                 ),
                 Err(error) => {
                     row.with_error_code(errors::group(&error)).with_error_message(Some(text(&error.to_string())))

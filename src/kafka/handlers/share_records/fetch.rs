@@ -72,10 +72,13 @@ async fn fetch(
         timing.waited = max_wait;
         tokio::time::sleep(max_wait).await;
     }
-    let partitions = partitions?;
+    let mut partitions = partitions?;
 
     let rules = services.shares.rules(&services.quorum.image(), &key.group);
     let epoch = request.share_session_epoch;
+    if rules.is_ordered {
+        services.shares.resume_locks(&key, epoch == OPEN_SESSION, &mut partitions);
+    }
     let acknowledging = Acknowledging::apply(context, &key, epoch, &batches, request.is_renew_ack, &rules);
 
     let quota = Meter::of(context).map_or(Ok(usize::MAX), |meter| meter.admit_fetch());

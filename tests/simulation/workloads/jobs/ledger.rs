@@ -35,6 +35,8 @@ pub struct Delivery {
     pub asked_ms: u32,
     pub received_ms: u32,
     pub ack: Option<Ack>,
+    /// When the member began its next session. Its fetches may get the record again from then on.
+    pub abandoned_ms: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -111,18 +113,26 @@ impl Ledger {
         self.deliveries.push(new);
     }
 
+    pub fn note_new_session(&mut self, member: &str, partition: i32, at_ms: u32) {
+        for own in self.deliveries.iter_mut().filter(|it| it.member == member && it.position.0 == partition) {
+            own.abandoned_ms.get_or_insert(at_ms);
+        }
+    }
+
     /// Returns the time until which an ordered group surely keeps the lock.
     fn locked_until_ms(&self, held: &Delivery) -> u32 {
         // An acknowledgement that the member has sent for an earlier lock may still arrive, and end this one.
         let own = self.deliveries.iter().filter(|it| it.position == held.position && it.member == held.member);
         let stray = own.filter_map(|it| it.ack).filter(|ack| matches!(ack.outcome, AckOutcome::Unknown));
         let expiry_ms = held.asked_ms + self.rules.shortest_ms(LOCK_DURATION_MS as u32);
-        stray.chain(held.ack).map(|ack| ack.sent_ms).fold(expiry_ms, u32::min)
+        stray.chain(held.ack).map(|ack| ack.sent_ms).chain(held.abandoned_ms).fold(expiry_ms, u32::min)
     }
 
     fn check_backoff(&self, old: &Delivery, new: &Delivery) {
         // Without order, a lock may end at any time, and a new leader forgets it. Only a confirmed release is certain.
-        let failed_ms = match self.rules.is_ordered {
+        // The same holds once the member is back, because it gets the records of its lost session at once.
+        let is_back = old.abandoned_ms.is_some() || old.member == new.member;
+        let failed_ms = match self.rules.is_ordered && !is_back {
             true => (old.received_ms < new.asked_ms).then(|| self.locked_until_ms(old).max(old.asked_ms)),
             false => {
                 let confirmed = old.confirmed_ms(&[Decision::Release]).filter(|at_ms| *at_ms <= new.asked_ms);

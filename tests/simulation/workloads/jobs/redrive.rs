@@ -13,7 +13,7 @@ use bytes::Bytes;
 use highwater_client::messages::text;
 use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::share_state::key_of;
-use highwater_metadata::share_state::redrive::{is_open, used_end};
+use highwater_metadata::share_state::redrive::{is_open, unused_from};
 use highwater_proto::metadata::{LetterRange, PartitionRedrive, RedriveJob, RedriveRequest, RedriveStatus};
 use highwater_wire::dead_letters::REDRIVE_TAG;
 use kafka_protocol::error::ResponseError::{GroupIdNotFound, InvalidRequest};
@@ -136,7 +136,8 @@ fn check_progress(part: &PartitionRedrive) {
         fail("revived twice", format_args!("a letter has found its record alive: {part:?}"));
     }
     let is_done = !is_open(job, Some(progress)) && !job.is_cancelled;
-    let has_unused = job.letters.iter().any(|range| used_end(progress, &range.partition) < range.end);
+    let has_unused =
+        job.letters.iter().any(|range| unused_from(progress, &range.partition, range.start).start < range.end);
     if progress.missing + progress.copied > 0 || (is_done && has_unused) {
         fail("letter passed over", format_args!("{part:?}"));
     }

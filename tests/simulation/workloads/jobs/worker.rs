@@ -65,6 +65,7 @@ impl Worker {
     /// Fetches and acknowledges in one session, until the worker turns to another partition. Returns whether it lives.
     async fn work_on(&self, partition: i32) -> Result<bool, Failure> {
         let mut session = Session::new(&self.client, &self.membership, partition).await?;
+        self.jobs.ledger.borrow_mut().note_new_session(&self.membership.id, partition, now_ms());
         // The places in the ledger of the records that the worker holds.
         let mut held = 0..0;
         loop {
@@ -105,7 +106,16 @@ impl Worker {
             let Some(value) = value else {
                 report::fail("corrupt", format_args!("{member} has acquired {position:?} without an intact record"))
             };
-            ledger.add(Delivery { member, position, value, count, asked_ms, received_ms, ack: None });
+            ledger.add(Delivery {
+                member,
+                position,
+                value,
+                count,
+                asked_ms,
+                received_ms,
+                ack: None,
+                abandoned_ms: None,
+            });
         }
         first..ledger.deliveries.len()
     }

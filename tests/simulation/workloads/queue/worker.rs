@@ -11,7 +11,7 @@ use crate::run::Phase;
 use chaos_checker::chance::mix;
 use chaos_checker::history::queue::{Ack, AckOutcome, Decision, Delivery};
 use futures::future::{Either, select};
-use kafka_protocol::error::ResponseError::{InvalidRecordState, InvalidRequest};
+use kafka_protocol::error::ResponseError::InvalidRecordState;
 use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
@@ -61,9 +61,9 @@ pub async fn keep_running(queue: Rc<Queue>, number: u16) {
     }
 }
 
-/// A new leader epoch forgets the locks. As in Kafka, an offset above all that it has delivered is an invalid request.
+/// Whether the lock has expired, or a new leader has forgotten it.
 pub fn is_not_held(failure: Failure) -> bool {
-    matches!(failure, Failure::Refused(InvalidRecordState | InvalidRequest))
+    matches!(failure, Failure::Refused(InvalidRecordState))
 }
 
 impl Worker {

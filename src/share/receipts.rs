@@ -1,0 +1,65 @@
+//! Remembers where letters and the copies of a redrive have landed, for as long as their target may lose them. Pure.
+
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::history::Position;
+use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
+use highwater_metadata::share_state::{from_steps, key_of, partition_of, to_steps};
+use highwater_proto::metadata::{Receipts, ShareExtras};
+
+/// Each write of the state repeats the receipts, with about three bytes for each. The newest are kept.
+const RECEIPTS_MAX: usize = 4_000;
+
+/// The positions just behind a dead record and its letter, or behind a letter and its copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    pub source: Position,
+    pub target: Position,
+    pub delivery_count: i16,
+}
+
+/// Notes the `records` of `source`, with their delivery counts, that have `landed` as one batch.
+pub(crate) fn add(
+    extras: &mut ShareExtras,
+    image: &Image,
+    source: TopicPartition,
+    records: impl IntoIterator<Item = (Offset, i16)>,
+    landed: Option<Position>,
+) {
+    let Some(landed) = landed.filter(|_| image.allows(Feature::JobPositions)) else { return };
+    let mut all = decode(&extras.receipts);
+    all.extend(records.into_iter().zip(1i64..).filter_map(|((offset, delivery_count), number)| {
+        let target = Position { offset: landed.offset + number, ..landed };
+        Some(Receipt { source: image.position(source, offset + 1)?, target, delivery_count })
+    }));
+    extras.receipts = encode(&all[all.len().saturating_sub(RECEIPTS_MAX)..]);
+}
+
+pub(crate) fn decode(stored: &[Receipts]) -> Vec<Receipt> {
+    let position = |partition, epoch, end| Position { partition, epoch: LeaderEpoch(epoch), offset: Offset(end) };
+    let mut all = Vec::new();
+    for one in stored {
+        let Some((source, target)) = partition_of(&one.source).zip(partition_of(&one.target)) else { continue };
+        let ends = from_steps(&one.source_ends).zip(from_steps(&one.target_ends));
+        all.extend(ends.zip(&one.delivery_counts).map(|((source_end, target_end), count)| Receipt {
+            source: position(source, one.source_epoch, source_end),
+            target: position(target, one.target_epoch, target_end),
+            delivery_count: i16::try_from(*count).unwrap_or(i16::MAX),
+        }));
+    }
+    all
+}
+
+pub(crate) fn encode(all: &[Receipt]) -> Vec<Receipts> {
+    let logs = |it: &Receipt| [it.source, it.target].map(|position| (position.partition, position.epoch));
+    let stored = all.chunk_by(|one, next| logs(one) == logs(next)).map(|alike| Receipts {
+        source: Some(key_of(alike[0].source.partition)),
+        source_epoch: alike[0].source.epoch.0,
+        target: Some(key_of(alike[0].target.partition)),
+        target_epoch: alike[0].target.epoch.0,
+        source_ends: to_steps(alike.iter().map(|it| it.source.offset.0)),
+        target_ends: to_steps(alike.iter().map(|it| it.target.offset.0)),
+        delivery_counts: alike.iter().map(|it| it.delivery_count.into()).collect(),
+    });
+    stored.collect()
+}
