@@ -5,13 +5,14 @@
 //! result of the cut's offsets. A checkpoint gets the newest such cut.
 
 use highwater_budget::{Share, pool};
-use highwater_config::topic_tiering::COPY_DISABLE;
 use highwater_ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
+use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
 use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::offsets::{
     GroupOffsets, OffsetsIndex, PackedOffsets, PartitionOffset, SHARE_START, TopicOffsets,
 };
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Cuts that wait for uploads. Each holds all offsets, so a node with little memory keeps fewer.
@@ -39,6 +40,8 @@ struct Cut {
     topics: BTreeMap<String, TopicId>,
     /// The ends that the uploads have not reached.
     ends: LogEnds,
+    /// The same ends with their epochs. Once a log has lost records below one, the offsets may pass new records.
+    positions: Vec<Position>,
     /// `tier sync` waits for this cut.
     is_requested: bool,
 }
@@ -53,9 +56,21 @@ pub(super) struct ChosenOffsets {
     pub new_groups: BTreeSet<String>,
 }
 
-/// Tells whether the topic's new records go to the bucket.
-pub(super) fn is_uploading(image: &Image, topic: &str) -> bool {
-    image.configs.is_tiered(topic) && !image.configs.is_on(topic, COPY_DISABLE)
+/// Returns the offsets up to which redrives have used letters, each with its partition of `__consumer_offsets`.
+pub(super) fn redrive_offsets(offsets: &GroupOffsets) -> Vec<(i32, TopicOffsets)> {
+    let all = offsets.iter().flat_map(|(number, all)| all.iter().map(move |one| (*number, one)));
+    all.filter(|(_, one)| is_of_redrive(one)).map(|(number, one)| (number, one.clone())).collect()
+}
+
+pub(super) fn set_redrive_offsets(offsets: &mut GroupOffsets, earlier: Vec<(i32, TopicOffsets)>) {
+    if redrive_offsets(offsets) != earlier {
+        offsets.values_mut().for_each(|all| all.retain(|one| !is_of_redrive(one)));
+        earlier.into_iter().for_each(|(number, one)| offsets.entry(number).or_default().push(one));
+    }
+}
+
+fn is_of_redrive(offsets: &TopicOffsets) -> bool {
+    offsets.group.starts_with(REDRIVE_GROUP_PREFIX)
 }
 
 impl Cuts {
@@ -89,6 +104,7 @@ impl Cuts {
         image: &Image,
         is_requested: bool,
     ) {
+        self.pending.retain(|cut| cut.is_intact(image));
         // A later end covers an earlier cut too. It is lower if a new leader has cut off unacknowledged records.
         for (id, end) in self.pending.iter_mut().flat_map(|cut| &mut cut.ends) {
             *end = ends.get(id).map_or(*end, |later| *later.min(end));
@@ -102,7 +118,8 @@ impl Cuts {
         let topics = names.filter_map(|name| Some((name.clone(), *image.topic_ids.get(name)?))).collect();
         let bytes: usize = offsets.values().flatten().map(TopicOffsets::memory_bytes).sum();
         let pending_max = (pool(Share::Offsets).capacity() / 2 / bytes.max(1)).clamp(PENDING_MIN, PENDING_MAX);
-        self.pending.push(Cut { time_ms: Some(time_ms), offsets, topics, ends, is_requested });
+        let positions = ends.iter().filter_map(|(id, end)| image.position(*id, *end)).collect();
+        self.pending.push(Cut { time_ms: Some(time_ms), offsets, topics, ends, positions, is_requested });
         while self.pending.len() > pending_max {
             // The oldest cut is uploaded first, so it stays. The others spread over the time since then.
             let cost = |at: &usize| {
@@ -152,7 +169,8 @@ impl Cuts {
         for cut in &mut self.pending {
             cut.ends.retain(|id, end| {
                 let uploaded_end = image.tiers.partitions.get(id).map_or(Offset::ZERO, |entry| entry.covered_end());
-                uploaded_end < *end && image.topic(id.topic).is_some_and(|topic| is_uploading(image, &topic.name))
+                uploaded_end < *end
+                    && image.topic(id.topic).is_some_and(|topic| image.configs.is_uploading(&topic.name))
             });
         }
         let done = self.pending.iter().rposition(|cut| cut.ends.is_empty()).map_or(0, |at| at + 1);
@@ -163,6 +181,10 @@ impl Cuts {
 }
 
 impl Cut {
+    fn is_intact(&self, image: &Image) -> bool {
+        self.positions.iter().all(|end| matches!(image.continuity(*end), Continuity::Same | Continuity::OtherTopic))
+    }
+
     fn has(&self, offsets: &GroupOffsets, image: &Image) -> bool {
         let has_same_topic = |one: &TopicOffsets| self.topics.get(&one.topic) == image.topic_ids.get(&one.topic);
         self.time_ms.is_some() && self.offsets == *offsets && offsets.values().flatten().all(has_same_topic)

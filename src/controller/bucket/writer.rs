@@ -98,7 +98,7 @@ impl Writer {
 
         // The offsets come first. The log ends then include the results of all inputs below them.
         let time_ms = clock::wall_ms();
-        let offsets = self.read_offsets().await;
+        let offsets = self.read_progress().await;
         let image = self.quorum.image();
         let needs_ends = self.cuts.get_or_insert_default().needs_ends(&offsets, &image);
         let ends = if needs_ends { self.read_ends(&image).await } else { LogEnds::new() };
@@ -192,6 +192,19 @@ impl Writer {
         Ok(building.await?)
     }
 
+    /// Reads the offsets, those of redrives first. A redrive lowers the starts of a share group and then commits its own
+    /// offsets. With these offsets and the earlier starts, a restore would skip both the records and their letters.
+    async fn read_progress(&mut self) -> GroupOffsets {
+        let mut offsets = self.read_offsets().await;
+        let known = self.cuts.as_ref().map(|cuts| cuts::redrive_offsets(cuts.newest_offsets())).unwrap_or_default();
+        let present = cuts::redrive_offsets(&offsets);
+        if present != known {
+            offsets = self.read_offsets().await;
+            cuts::set_redrive_offsets(&mut offsets, if self.offsets_problem.is_some() { known } else { present });
+        }
+        offsets
+    }
+
     /// Asks the coordinators for their offsets. A partition without a response keeps the ones that were last read.
     async fn read_offsets(&mut self) -> GroupOffsets {
         let topic = self.quorum.image().topic_by_name(OFFSETS_TOPIC).cloned();
@@ -222,7 +235,7 @@ impl Writer {
     /// Asks the leaders for the log ends of all partitions that upload.
     async fn read_ends(&self, image: &Image) -> LogEnds {
         let (mut ends, mut by_leader) = (LogEnds::new(), BTreeMap::<BrokerId, Vec<TopicPartition>>::new());
-        for topic in image.topics.values().filter(|topic| cuts::is_uploading(image, &topic.name)) {
+        for topic in image.topics.values().filter(|topic| image.configs.is_uploading(&topic.name)) {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let id = TopicPartition::new(topic.id, number);
                 ends.insert(id, UNKNOWN_END);
