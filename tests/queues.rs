@@ -11,6 +11,7 @@ use std::time::Duration;
 mod delays;
 mod flags;
 mod losses;
+mod lost_output;
 mod order;
 mod redrive;
 mod revive;

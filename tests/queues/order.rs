@@ -100,7 +100,8 @@ fn a_key_has_one_lock_through_retries_cut_connections_and_failovers() {
     let counts: Vec<i32> = batches(&sent).map(|batch| batch.unwrap().header.record_count).collect();
     assert!(acquired(&response) == [(1, 1)] && counts[0] <= 2, "the batch is cut: {counts:?}");
 
-    // The lock of key b has ten minutes left, and that of key a three seconds.
+    // The lock of key b has ten minutes left, and that of key a three seconds. Renewed locks outlast their member.
+    assert_eq!(first.acknowledge_version_2(&[(4, 4, &[RENEW])], true), Ok(()));
     queue.configure("share.record.lock.duration.ms=3000");
     let renewed_at = wait_for("the leader has the config", DEADLINE, || {
         let response = first.fetch(&first.fetch_request(0, &[]), RECORD_LIMIT, false);
@@ -110,7 +111,8 @@ fn a_key_has_one_lock_through_retries_cut_connections_and_failovers() {
     queue.configure("share.record.lock.duration.ms=600000");
     first.leave();
     let mut second = fail_over(&cluster, &mut queue, "second");
-    assert_eq!(second.take(10), [(1, 2)]);
+    // The delivery counts only if its lock has expired before the failover.
+    assert!(matches!(second.take(10)[..], [(1, 1 | 2)]));
     assert!(renewed_at.elapsed() >= Duration::from_secs(3));
     second.assert_gets_nothing();
 
@@ -185,7 +187,8 @@ fn a_batch_that_is_too_large_to_open_keeps_its_order_and_can_be_revived() {
 
 #[test]
 fn a_lock_without_a_worker_is_shown_and_can_be_shortened() {
-    let cluster = start_cluster("order-orphan", 1, &[]);
+    let sessions = ["group.share.session.timeout.ms=6000", "group.share.min.session.timeout.ms=6000"];
+    let cluster = start_cluster("order-orphan", 1, &sessions);
     let queue = Queue::create(&cluster, "jobs");
     queue.configure("highwater.share.order=key");
     run(&cluster, "printf 'a:1\\na:2\\n' | highwater produce jobs -k :");
@@ -220,4 +223,36 @@ fn records_that_were_deferred_before_the_order_was_turned_on_keep_it() {
     queue.configure("highwater.share.order=key");
     let described = wait_described(&cluster, &queue.group, "a key blocks", |it| it["queue"]["blocker"]["offset"] == 0);
     assert_eq!((&described["queue"]["deferred"], &described["queue"]["blocked"]), (&json!(1), &json!(3)));
+}
+
+#[test]
+fn a_new_leader_gives_locked_records_to_their_workers_and_counts_no_delivery() {
+    let cluster = start_cluster("order-resume", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    run(&cluster, "printf 'a:1\\nb:1\\nc:1\\n' | highwater produce jobs -k :");
+    let [mut stays, mut closes] = ["stays", "closes"].map(|id| Member::join(&queue, id));
+    assert_eq!((stays.take(1), closes.take(1)), (vec![(0, 1)], vec![(1, 1)]));
+    cluster.kill_and_start_all();
+    let mut other = Member::join(&queue, "other");
+    assert_eq!(other.take(10), [(2, 1)]);
+    run(&cluster, "echo d:1 | highwater produce jobs -k :");
+    let mut stays = Member::join(&queue, "stays");
+    assert_eq!((stays.take(1), stays.take(1)), (vec![(0, 1)], vec![(3, 1)]));
+    closes.leave();
+    assert_eq!(other.take(10), [(1, 1)]);
+    assert_eq!(Member::join(&queue, "stays").take_all(2), [(0, 2), (3, 2)], "a new connection costs a delivery");
+}
+
+#[test]
+fn an_acknowledgement_for_a_former_leader_is_no_invalid_request() {
+    let cluster = start_cluster("late-ack", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.send(0..3);
+    let mut before = Member::join(&queue, "worker");
+    before.take_all(3);
+    cluster.kill_and_start_all();
+    let mut after = Member::join(&queue, "worker");
+    assert_eq!(after.take(1), [(0, 1)]);
+    assert_eq!(after.acknowledge(&[(2, 2, &[ACCEPT])]), Err(kafka_protocol::ResponseError::InvalidRecordState));
 }

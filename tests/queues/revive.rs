@@ -44,9 +44,10 @@ fn each_letter_revives_its_record_once_and_no_other_group_sees_it() {
     // The jobs remember their letters without the command's offsets, and after a reset.
     run(&cluster, "highwater group delete highwater-redrive.workers");
     run(&cluster, "highwater group reset-offsets workers --topic jobs --to-latest --execute");
-    assert_eq!(json_of(&cluster, "group redrive workers")["revived"], 4);
-    assert_eq!(json_of(&cluster, "group redrive workers --revive")["passed"], 4);
+    assert_eq!(json_of(&cluster, "group redrive workers")["revived"], 3);
+    assert_eq!(json_of(&cluster, "group redrive workers --revive")["passed"], 3);
     assert_eq!(json_of(&cluster, "group redrive workers --include-revived")["sent"], 6);
+    run(&cluster, "highwater group reset-offsets highwater-redrive.workers --topic dlq.jobs --to-offset 1 --execute");
     run(&cluster, "for n in 1 2; do highwater group redrive workers --revive --execute & done; wait");
     assert_eq!(take(&cluster, 2, "reject"), ["5", "6"]);
     wait_for_letters(&cluster, "workers", 10);

@@ -9,7 +9,7 @@
 use super::queue::Queue;
 use crate::security::fixture::{DEADLINE, produce_request, text};
 use crate::support::process::Process;
-use crate::support::{Cluster, programs, wait_for};
+use crate::support::{Cluster, HIGHWATER, leaders, programs, shell, wait_for};
 use crate::transactions::wire::{Recipient, Wire};
 use bytes::Bytes;
 use highwater::platform::clock::wall_ms;
@@ -33,25 +33,64 @@ const SETTINGS: [&str; 6] = [
     "offsets.topic.num.partitions=1",
 ];
 
+const JAVA: Client = Client {
+    name: "java",
+    program: programs::java,
+    worker: "JobWorker",
+    sender: "JobSender",
+    reader: "PlainReader",
+    renews: true,
+};
+const GO: Client = Client {
+    name: "go",
+    program: programs::go,
+    worker: "job-worker",
+    sender: "job-sender",
+    reader: "reader",
+    renews: true,
+};
+const PYTHON: Client = Client {
+    name: "python",
+    program: |script| programs::python(script, "confluent_kafka; confluent_kafka.ShareConsumer"),
+    worker: "../../docs/examples/python/job_worker.py",
+    sender: "../../docs/examples/python/job_sender.py",
+    reader: "reader_librdkafka.py",
+    renews: false,
+};
+
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn java() {
-    let (worker, sender, reader) = ("JobWorker", "JobSender", "PlainReader");
-    run(Client { name: "java", program: programs::java, worker, sender, reader, renews: true });
+    run(JAVA);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn java_keeps_its_keys() {
+    change_leaders(Client { name: "java-keys", ..JAVA });
 }
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn franz_go() {
-    let (worker, sender, reader) = ("job-worker", "job-sender", "reader");
-    run(Client { name: "go", program: programs::go, worker, sender, reader, renews: true });
+    run(GO);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn franz_go_keeps_its_keys() {
+    change_leaders(Client { name: "go-keys", ..GO });
 }
 
 #[test]
 fn librdkafka() {
-    let program = |script: &str| programs::python(script, "confluent_kafka; confluent_kafka.ShareConsumer");
-    let (worker, sender) = ("../../docs/examples/python/job_worker.py", "../../docs/examples/python/job_sender.py");
-    run(Client { name: "python", program, worker, sender, reader: "reader_librdkafka.py", renews: false });
+    run(PYTHON);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn librdkafka_keeps_its_keys() {
+    change_leaders(Client { name: "python-keys", ..PYTHON });
 }
 
 struct Client {
@@ -73,6 +112,42 @@ fn run(client: Client) {
     a_slow_worker_holds_up_no_other(&mut site);
     dead_jobs_are_revived(&mut site);
     a_plain_consumer_reads_both_topics(&mut site);
+}
+
+/// Two keys are at work during a rolling restart, and again during a kill. The third worker would take any free record.
+fn change_leaders(client: Client) {
+    let Some(worker) = (client.program)(client.worker) else { return };
+    let mut site = Site::start(client, &worker);
+    site.queue.configure("highwater.share.order=key");
+    site.queue.configure("share.delivery.count.limit=2");
+    site.set_lock(if site.client.renews { 2 * SHORT_LOCK_MS } else { LONGEST_LOCK_MS });
+    for (keys, end) in [(["a", "b"], Cluster::stop as fn(&Cluster, u16)), (["c", "d"], Cluster::kill)] {
+        let jobs = keys.map(|key| [format!("{key}/slow {}", 6 * SHORT_LOCK_MS), format!("{key}/next 0")]);
+        for ((key, jobs), partition) in keys.iter().zip(&jobs).zip(0..) {
+            let mut batch = BatchBuilder::new();
+            for job in jobs {
+                batch.append(wall_ms(), Some(key.as_bytes()), Some(job.as_bytes()), &[]);
+                site.jobs += 1;
+            }
+            site.produce("jobs", partition, batch.build().expect("a batch"));
+            site.wait_for("the key is at work", |site| !site.starts(&jobs[0]).is_empty());
+        }
+        for node in 1..=3 {
+            end(&site.cluster, node);
+            site.cluster.start_node(node);
+            ["jobs", "__consumer_offsets"].iter().for_each(|topic| leaders::wait_in_sync(&site.cluster, topic));
+        }
+        site.wait_until_drained();
+        for (key, [_, next]) in keys.iter().zip(&jobs) {
+            let events = site.events().into_iter().map(|(_, event)| event);
+            let seen = Vec::from_iter(events.filter(|event| event.contains(&format!(" {key}/"))));
+            let is_alone = |run: &[String]| run.len() == 2 && run[0].replace("started", "finished") == run[1];
+            assert!(seen.chunks(2).all(|run| run[0].starts_with("started") && is_alone(run)), "{seen:?}");
+            assert!(seen.is_sorted_by_key(|event| event.ends_with(next)) && !site.starts(next).is_empty(), "{seen:?}");
+        }
+    }
+    let read = "\"$1\" consume dlq.jobs --from-beginning --until-end -o json --bootstrap \"$2\"";
+    assert_eq!(shell(read, &[HIGHWATER, &site.cluster.bootstrap()]).assert_ok(read).stdout(), "", "a job died");
 }
 
 /// Each batch outlasts its lock if one worker runs its jobs in turn.
