@@ -44,10 +44,11 @@ enum Command {
 }
 
 pub fn run(log: Log, format: Format) -> anyhow::Result<()> {
-    let (paths, outcome) = match log.command {
-        Command::Dump(dump) => (dump.files.clone(), dump::run(dump, format)),
-        Command::Verify { files } => (files.clone(), verify::run(&files, format)),
+    let paths = match log.command {
+        Command::Dump(dump) => return dump::run(dump, format),
+        Command::Verify { files } => files,
     };
+    let outcome = verify::run(&paths, format);
     for segment in incomplete_segments(&paths) {
         output::note(&format!(
             "highwater: the newest records of {} are only in the journal; a running node writes them within a \

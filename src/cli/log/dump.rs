@@ -8,7 +8,8 @@ use highwater_log::inspect::batches::{Found, Rest, SegmentFile, StoredBatch};
 use highwater_log::inspect::entries::{Field, entries};
 use highwater_log::inspect::error::InspectError;
 use highwater_log::inspect::file_kind::{FileKind, FileName};
-use highwater_log::inspect::targets::{Target, segments, targets};
+use highwater_log::inspect::journaled::JournaledLogs;
+use highwater_log::inspect::targets::{Target, targets};
 use highwater_records::batch::TimestampType;
 use highwater_records::control::{self, Marker};
 use highwater_records::record::{Record, Records};
@@ -28,7 +29,7 @@ pub(crate) struct Dump {
     /// The files to print. Give a partition's folder for all its segments, or a node's data folder for all its
     /// partitions
     #[arg(required = true, value_name = "FILE")]
-    pub(super) files: Vec<PathBuf>,
+    files: Vec<PathBuf>,
     /// Print the records of each batch too, with keys, values and headers
     #[arg(long, short = 'r')]
     records: bool,
@@ -43,7 +44,8 @@ pub(crate) struct Dump {
 pub(crate) fn run(dump: Dump, format: Format) -> anyhow::Result<()> {
     let from = Offset(dump.offset.unwrap_or(0));
     let left = dump.max.unwrap_or(u64::MAX);
-    let mut printer = Printer { out: output::many_lines(), format, with_records: dump.records, from, left };
+    let (out, logs) = (output::many_lines(), JournaledLogs::default());
+    let mut printer = Printer { out, logs, format, with_records: dump.records, from, left };
     let mut failed = 0;
     for path in &dump.files {
         let printed = targets(path).map_err(anyhow::Error::from).and_then(|targets| {
@@ -63,11 +65,15 @@ pub(crate) fn run(dump: Dump, format: Format) -> anyhow::Result<()> {
     }
     printer.out.flush()?;
     anyhow::ensure!(failed == 0, "{failed} of {} files were not printed to their end", dump.files.len());
+    if let Some(error) = printer.logs.unread.first() {
+        anyhow::bail!("{error}; the newest records may be missing");
+    }
     Ok(())
 }
 
 struct Printer<W> {
     out: W,
+    logs: JournaledLogs,
     format: Format,
     with_records: bool,
     from: Offset,
@@ -77,7 +83,7 @@ struct Printer<W> {
 
 impl<W: Write> Printer<W> {
     fn partition(&mut self, folder: &Path) -> anyhow::Result<()> {
-        let files = segments(folder)?;
+        let files = self.logs.segments(folder)?;
         for (index, path) in files.iter().enumerate() {
             let next = files.get(index + 1).and_then(|next| FileName::of(next).ok()?.base);
             if next.is_none_or(|next| next > self.from) {
@@ -122,7 +128,7 @@ impl<W: Write> Printer<W> {
 
     fn segment(&mut self, path: &Path, base: Offset) -> anyhow::Result<()> {
         let failed = |source| InspectError::Io { path: path.to_path_buf(), source };
-        let file = SegmentFile::open(path).map_err(failed)?;
+        let file = self.logs.open(path).map_err(failed)?;
         let mut walk = file.walk(base);
         let mut has_batches = false;
         while self.left > 0 {

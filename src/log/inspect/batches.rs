@@ -10,6 +10,7 @@ use highwater_ids::*;
 use highwater_platform::disk::File;
 use highwater_platform::threads;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,7 +27,11 @@ pub struct SegmentFile {
     file: File,
     /// The file's length when it was opened.
     length: u64,
+    journaled: JournaledBatches,
 }
+
+/// The batches of a segment that the journal has, by their positions in the segment.
+type JournaledBatches = BTreeMap<u64, (BatchHeader, Vec<u8>)>;
 
 /// A batch that lies in a file, good or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,9 +82,18 @@ pub(crate) struct Expected {
 
 impl SegmentFile {
     pub fn open(path: &Path) -> io::Result<SegmentFile> {
-        let file = File::open_to_read(path)?;
-        let length = file.len()?;
-        Ok(SegmentFile { path: path.to_path_buf(), file, length })
+        Self::open_with(path, BTreeMap::new())
+    }
+
+    pub(super) fn open_with(path: &Path, journaled: JournaledBatches) -> io::Result<SegmentFile> {
+        let (length, file) = match File::open_to_read(path) {
+            // Nothing is read from a file without a length, so its directory can stand in for it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && journaled.contains_key(&0) => {
+                (0, File::open_to_read(&path.with_file_name("."))?)
+            }
+            opened => opened.and_then(|file| Ok((file.len()?, file)))?,
+        };
+        Ok(SegmentFile { path: path.to_path_buf(), file, length, journaled })
     }
 
     pub(crate) fn length(&self) -> u64 {
@@ -89,11 +103,14 @@ impl SegmentFile {
     /// Begins a walk from the file's start. The first batch should not lie below `base`.
     pub fn walk(&self, base: Offset) -> BatchWalk<'_> {
         let window = FileWindow::without_caching(&self.file, self.length);
-        BatchWalk { file: &self.file, length: self.length, window, position: 0, end: base }
+        BatchWalk { file: &self.file, journaled: &self.journaled, length: self.length, window, position: 0, end: base }
     }
 
     /// Returns the bytes of a whole batch.
     pub fn read(&self, batch: &StoredBatch) -> Result<Vec<u8>, InspectError> {
+        if let Some((_, bytes)) = self.journaled.get(&batch.position).filter(|(header, _)| *header == batch.header) {
+            return Ok(bytes.clone());
+        }
         let size = batch.header.size();
         if size > BATCH_BYTES_MAX {
             let reason = format!("the batch at position {} has {size} bytes, too many to show", batch.position);
@@ -106,6 +123,7 @@ impl SegmentFile {
 
 pub struct BatchWalk<'a> {
     file: &'a File,
+    journaled: &'a JournaledBatches,
     /// The length up to which the file is read.
     length: u64,
     window: FileWindow<'a>,
@@ -120,9 +138,22 @@ impl BatchWalk<'_> {
         self.position
     }
 
-    /// Steps over the next batch, wherever its offsets lie.
+    /// Steps over the next batch, wherever its offsets lie. The journal counts where the file has no good batch.
     pub fn step(&mut self) -> io::Result<Found> {
-        self.step_to(None)
+        let position = self.position;
+        let next = self.journaled.range(position..).find(|(_, (header, _))| header.base_offset >= self.end);
+        let Some((&at, &(header, _))) = next else { return self.step_to(None) };
+        if at == position && (position >= self.length || !matches!(self.check(None), Ok(Ok(_)))) {
+            (self.position, self.end) = (position + header.size() as u64, header.end_offset());
+            return Ok(Found::Batch(StoredBatch { header, position, problem: None }));
+        }
+        let reason = match self.step_to(None)? {
+            Found::Unreadable { end, reason, .. } if end > at => reason,
+            Found::End(_) => "neither the segment nor the journal has a batch here".to_string(),
+            found => return Ok(found),
+        };
+        self.position = at;
+        Ok(Found::Unreadable { position, end: at, reason })
     }
 
     /// Steps over the next batch, and checks that it lies where it is expected.

@@ -13,6 +13,7 @@
 //! | `targets` | the files that a path on the command line stands for |
 //! | `file_kind` | what a file holds, by its name |
 //! | `batches` | the batches of one `.log` file, over damaged places too |
+//! | `journaled` | segments together with their batches in the journal |
 //! | `entries` | index rows and small files as named fields |
 //! | `surroundings` | the other files of a folder, as far as they tell how its log must look |
 //! | `verify` | the order in which a folder is checked, and small files |
@@ -26,6 +27,7 @@ pub mod entries;
 pub mod error;
 pub mod file_kind;
 mod index_check;
+pub mod journaled;
 pub mod report;
 pub mod segment_check;
 mod surroundings;

@@ -47,7 +47,7 @@ pub fn targets(path: &Path) -> Result<Vec<Target>, InspectError> {
 }
 
 /// Returns the segments of a partition's folder, in the order of their offsets.
-pub fn segments(folder: &Path) -> Result<Vec<PathBuf>, InspectError> {
+pub(crate) fn segments(folder: &Path) -> Result<Vec<PathBuf>, InspectError> {
     let entries = disk::list(folder).map_err(|source| InspectError::Io { path: folder.to_path_buf(), source })?;
     Ok(entries.iter().filter(|entry| is_segment(entry)).map(|entry| folder.join(&entry.name)).collect())
 }

@@ -12,6 +12,8 @@ use highwater_text::times::{self, YEAR_9999_END_MS};
 use std::collections::BTreeMap;
 
 const SUFFIX: &str = "-stray";
+/// Ends the name of a folder that becomes a stray once the journal is replayed.
+pub(crate) const UNREPLAYED_SUFFIX: &str = ".unreplayed";
 
 /// One folder that was set aside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,7 +20,6 @@
 //! | `lap`, `plan`, `restore` | the steps of a replay: frames of a file, bytes for each log, writes into a segment |
 //! | `file`, `entry` | the formats |
 
-mod plan;
 mod restore;
 mod segments;
 mod spare;
@@ -29,5 +28,6 @@ pub(crate) mod checkpointer;
 pub(crate) mod entry;
 pub(crate) mod file;
 pub(crate) mod lap;
+pub(crate) mod plan;
 pub(crate) mod replay;
 pub(crate) mod writer;

@@ -71,6 +71,10 @@ impl Replay<'_> {
         Ok(Replay { folder, files: files.collect(), plan })
     }
 
+    pub(crate) fn into_plan(self) -> Plan {
+        self.plan
+    }
+
     /// Writes the entries into the segments, syncs those, and removes the journal. `after_clean_stop` says that the
     /// last run closed all logs, and so needed no journal.
     pub(crate) fn finish(self, logs: &LogDirectories, after_clean_stop: bool, shared: &SharedSync) -> io::Result<()> {
