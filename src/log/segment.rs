@@ -27,8 +27,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) mod batch_check;
 pub(crate) mod content;
+pub(crate) mod flipped_bit;
 pub(crate) mod offset_index;
 pub(crate) mod reindex;
+pub(crate) mod salvage;
 pub(crate) mod scan;
 pub(crate) mod table;
 pub(crate) mod tail;
@@ -248,9 +250,11 @@ impl Segment {
     /// Reads the largest timestamp from the time index. The index has no checksum, and retention deletes by this time.
     /// So the batches count if they contradict the index.
     fn read_newest(&self) -> io::Result<Option<(i64, Offset)>> {
-        let Some(row) = self.times.last()? else { return Ok(None) };
-        let indexed = Some((row.timestamp_ms, self.absolute(row.relative)));
-        let found = match self.is_confirmed(row) {
+        let row = self.times.last()?;
+        let indexed = row.map(|row| (row.timestamp_ms, self.absolute(row.relative)));
+        let is_confirmed =
+            if self.times.has_lost_end() { Ok(false) } else { row.map_or(Ok(true), |row| self.is_confirmed(row)) };
+        let found = match is_confirmed {
             Ok(true) => Ok(indexed),
             Ok(false) | Err(ReadError::Damaged(_)) => self.newest_of_good_batches(indexed),
             Err(error) => Err(error),

@@ -152,6 +152,7 @@ impl LogFolder {
                     strays.add(entry.name, Stray { since_ms, bytes });
                 }
                 _ if entry.name.starts_with(IDENTITY_FILE) || entry.name.ends_with(COPY_SUFFIX) => {}
+                _ if entry.name.ends_with(strays::UNREPLAYED_SUFFIX) => {}
                 _ if entry.name.starts_with('.') || entry.name.starts_with(high_watermarks::FILE_NAME) => {}
                 _ => logging::warn!(
                     folder = %path.display(), name = entry.name,
@@ -418,6 +419,11 @@ impl LogFolder {
         self.offline_if_failed(self.inner.context.high_watermarks.reset(ids))
     }
 
+    /// See [`HighWatermarkFile::admit`].
+    pub(crate) fn admit_high_watermark(&self, id: TopicPartition, mark: Offset) -> Result<(), FolderError> {
+        self.offline_if_failed(self.inner.context.high_watermarks.admit(id, mark))
+    }
+
     pub fn store_high_watermarks(&self, marks: &BTreeMap<TopicPartition, Offset>) -> Result<(), FolderError> {
         let Context { high_watermarks: file, free_space, .. } = &*self.inner.context;
         let path = file.path().into();
@@ -446,7 +452,7 @@ pub(crate) fn is_partition_folder(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name = match name.strip_suffix(DELETED_SUFFIX) {
         Some(removed) => removed.rsplit_once('.').map_or(removed, |(name, _)| name),
-        None => name,
+        None => name.trim_end_matches(strays::UNREPLAYED_SUFFIX),
     };
     let name = strays::parse(name).and_then(|_| name.rsplit_once('.')).map_or(name, |(name, _)| name);
     parse_name(name).is_some()

@@ -218,9 +218,9 @@ impl FolderSet {
     }
 
     /// Loads the high watermarks of the last run. The mark in a replica's own folder comes first. Right after a move,
-    /// only its former folder has one.
+    /// only its former folders have one, and the lowest counts.
     pub fn load_high_watermarks(&self) -> Result<BTreeMap<TopicPartition, Offset>, FolderError> {
-        let mut marks = BTreeMap::new();
+        let (mut own, mut marks) = (BTreeMap::new(), BTreeMap::new());
         for (number, folder) in self.numbered() {
             let loaded = match folder.load_high_watermarks() {
                 Err(error) if self.members.len() > 1 => {
@@ -231,12 +231,13 @@ impl FolderSet {
             };
             for (id, mark) in loaded {
                 if self.number_of(id) == Some(number) {
-                    marks.insert(id, mark);
+                    own.insert(id, mark);
                 } else if !folder.may_have_lost_writes() {
-                    marks.entry(id).or_insert(mark);
+                    marks.entry(id).and_modify(|known| *known = mark.min(*known)).or_insert(mark);
                 }
             }
         }
+        marks.append(&mut own);
         Ok(marks)
     }
 

@@ -120,8 +120,8 @@ impl PartitionLog {
     /// Repairs records with a leader epoch above `newest`, which no leader ever had: they get the epoch `newest`,
     /// durably. Returns the offset of the first of them.
     ///
-    /// This is for a log that no other copy can help, and that will be led in `newest` but has appended nothing in it
-    /// yet. No other log has records of that epoch, so none is taken to agree with the repaired ones.
+    /// This is for a log that no other copy can help. `newest` is the true epoch of the records, or one of which no log
+    /// has records yet. So no other records are taken to agree with the repaired ones.
     pub fn lower_leader_epochs_to(&mut self, newest: LeaderEpoch) -> Result<Option<Offset>, ReadError> {
         let Some(latest) = self.epochs.latest().filter(|(epoch, _)| *epoch > newest) else { return Ok(None) };
         self.check_writable()?;
@@ -145,13 +145,13 @@ impl PartitionLog {
         Ok(Some(from))
     }
 
-    fn write_patch(&mut self, file: &Arc<File>, bytes: &[u8], position: u64) -> io::Result<()> {
+    pub(super) fn write_patch(&mut self, file: &Arc<File>, bytes: &[u8], position: u64) -> io::Result<()> {
         let written = self.context.journal.release(self.id).and_then(|()| file.write_at(bytes, position));
         self.integrity.note_patch(file);
         written.map_err(|error| self.offline_after(error))
     }
 
-    fn end_repair(&mut self) {
+    pub(super) fn end_repair(&mut self) {
         let note = self.integrity.end_repair();
         self.update_damage_note(note);
     }
@@ -165,7 +165,7 @@ impl PartitionLog {
         if disk::is_open_failure(&error) { error } else { self.offline_after(error) }
     }
 
-    fn patch_planner(&self) -> PatchPlanner<'_> {
+    pub(super) fn patch_planner(&self) -> PatchPlanner<'_> {
         PatchPlanner { segments: &self.segments, epochs: &self.epochs }
     }
 
@@ -202,15 +202,6 @@ impl PartitionLog {
     /// Plans the cut where the batch before the damaged one ends, because the damaged batch's own header may be lost.
     fn plan_truncation_at_damage(&self, from: Offset) -> Result<TruncationPlan, ReadError> {
         let (index, position) = self.patch_planner().place_of_damage(from)?;
-        // The damage may be bytes behind the last batch of the segment before.
-        if position == 0
-            && let Some(before) = self.segments[..index].last()
-            && let Some(last) = before.locate(from + -1)?
-            && last.header.end_offset() == from
-            && last.end() < before.size()
-        {
-            return self.plan_truncation_at(index, last.end(), from);
-        }
         self.plan_truncation_at(index + 1, position, from)
     }
 

@@ -46,6 +46,7 @@
 //! | `reader`, `timestamps`, `tiering` | reads, searches, and reads for uploads |
 //! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
 //! | `scrub`, `patch` | finding flipped bits; planning their repair |
+//! | `self_repair` | repairs that need no other copy |
 
 mod checksum_line;
 mod discarded;
@@ -57,6 +58,7 @@ mod memory;
 mod retention;
 mod segment_age;
 mod segment_list;
+pub mod self_repair;
 mod truncation;
 mod writer;
 

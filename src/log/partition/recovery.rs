@@ -1,8 +1,8 @@
 //! Opening a log: after a clean close its files are trusted, otherwise only its batches.
 //!
 //! Recovery begins with the segment that holds the recovery point, at the latest with the active one. It checks every
-//! batch, cuts the log at the first that is bad or partial, rebuilds indexes, epochs and producers from the headers,
-//! and syncs the remaining log before anyone reads it.
+//! batch, cuts the log at the first that cannot be saved (`segment/salvage`), rebuilds indexes, epochs and producers
+//! from the headers, and syncs the remaining log before anyone reads it.
 //!
 //! The part of that segment below the file `recovery-point` is not read (`recovery_point/`).
 //!
@@ -27,10 +27,12 @@ use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
 use crate::error::ReadError;
 use crate::segment::batch_check::Place;
 use crate::segment::reindex::make_indexes;
+use crate::segment::salvage::{self, Salvage};
 use crate::segment::scan::{first_epoch, scan};
 use crate::segment::{Segment, file_name, parse_file_name};
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
+use highwater_records::batch::BatchHeader;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -174,6 +176,8 @@ struct CheckedSegment {
     /// The damage, if the cut removed more than a write that a crash interrupted. Then good batches followed the
     /// damage, and some of them may be acked.
     lost: Option<Damage>,
+    /// The first damaged batch that stays in the segment.
+    kept: Option<Damage>,
 }
 
 struct Recovery<'a> {
@@ -282,7 +286,7 @@ impl Recovery<'_> {
             (resumed, kept_point) = (None, None);
         }
 
-        let (mut next, mut damage) = (bases[start], None);
+        let (mut next, mut damage) = (bases[start], None::<Damage>);
         let (mut is_unchanged, mut length) = (self.is_durable && start + 1 == bases.len(), 0);
         let mut dirty: Vec<Arc<File>> = Vec::new();
         for (index, base) in bases.iter().enumerate().skip(start) {
@@ -306,7 +310,7 @@ impl Recovery<'_> {
             let known = resumed.take().map_or_else(|| self.unchecked(files, *base), Ok)?;
             let checked = self.recover_segment(known, next_base, &mut epochs, &mut producers)?;
             let CheckedSegment { segment, end, .. } = checked;
-            (damage, length) = (checked.lost, checked.length);
+            (damage, length) = (damage.or(checked.kept).or(checked.lost), checked.length);
             is_unchanged &= !checked.was_cut;
             if !is_unchanged {
                 if checked.was_cut {
@@ -461,7 +465,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Scans a segment behind its known batches, which end at `from`. Cuts it at the first bad batch, and indexes it.
+    /// Scans a segment behind its known batches, which end at `from`. Indexes it, and cuts it at the first bad
+    /// batch that cannot be saved.
     fn recover_segment(
         &self,
         (segment, from): (Arc<Segment>, Offset),
@@ -472,7 +477,6 @@ impl Recovery<'_> {
         let (base, file, written_ms) = (segment.base, segment.log.get()?, self.written_ms(&segment));
         let length = file.len()?;
         let mut since_index = 0;
-        let newest_epoch = epochs.latest().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
         let first_of = |base| Place { gaps_end: self.compaction.gaps_end, ..Place::at(base) };
         let successor = match next_base {
             Some(next) => {
@@ -480,14 +484,47 @@ impl Recovery<'_> {
             }
             None => None,
         };
-        let end = scan(&file, segment.size(), first_of(from), newest_epoch, successor, |header, position| {
+        let mut take = |epochs: &mut Epochs, header: &BatchHeader, position| -> io::Result<()> {
             segment.note(header, position, &mut since_index, self.config.index_interval_bytes)?;
             self.offline_if_failed(segment.spill_if_many())?;
             epochs.assign(header.leader_epoch, header.base_offset);
             producers.remember(header, producer_snapshot::read_marker(&file, header, position)?, written_ms);
             producers.bound_history();
             Ok(())
-        })?;
+        };
+        let newest = |epochs: &Epochs| epochs.latest().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
+        let (mut position, mut next, mut kept, mut corrected_at) = (segment.size(), from, None, None);
+        let end = loop {
+            let epoch = newest(epochs);
+            let end = scan(&file, position, first_of(next), epoch, successor, |header, at| take(epochs, header, at))?;
+            (position, next) = (end.position, end.next_offset);
+            let may_be_saved = end.was_whole && next_base != Some(next) && corrected_at != Some(position);
+            let Some(reason) = end.damage.clone().filter(|_| may_be_saved) else { break end };
+            let place = Place { segment_end: next_base, ..first_of(next) };
+            match salvage::decide(&file, position, place, newest(epochs), self.is_synced)? {
+                Salvage::Correct(correction) => {
+                    self.offline_if_failed(file.write_at(&[correction.byte], correction.position))?;
+                    self.sync_each(vec![file.clone()])?;
+                    logging::warn!(
+                        folder = %self.folder.display(), offset = %next, reason,
+                        "recovery has corrected a flipped bit; test the disk"
+                    );
+                    corrected_at = Some(position);
+                }
+                Salvage::StepOver(header) => {
+                    take(epochs, &header, position)?;
+                    kept.get_or_insert(Damage { from: next, to: header.end_offset(), reason });
+                    (position, next) = (position + header.size() as u64, header.end_offset());
+                }
+                Salvage::Cut => break end,
+            }
+        };
+        // The next recovery may begin behind this segment.
+        if let Some(kept) = &kept
+            && Damage::load(self.folder)?.is_none()
+        {
+            self.offline_if_failed(kept.store(self.folder))?;
+        }
         if let Some(reason) = &end.damage {
             logging::warn!(
                 folder = %self.folder.display(), segment = %base, cut = length - end.position,
@@ -511,7 +548,14 @@ impl Recovery<'_> {
             self.offline_if_failed(file.set_len(end.position))?;
         }
         segment.publish_size(end.position);
-        Ok(CheckedSegment { segment, end: at, length: if was_cut { end.position } else { length }, was_cut, lost })
+        Ok(CheckedSegment {
+            segment,
+            end: at,
+            length: if was_cut { end.position } else { length },
+            was_cut,
+            lost,
+            kept,
+        })
     }
 
     /// Keeps a small damaged segment as it was. Such a segment is cut even after a clean stop (see `close_many`), and

@@ -36,6 +36,12 @@ impl SegmentList {
         SegmentList { bytes: bytes_of(&segments), segments, start, end, gaps_end }
     }
 
+    /// Shortens one of the segments by bytes that hold no records.
+    pub(crate) fn trim(&mut self, segment: &Segment, size: u64) {
+        self.bytes -= segment.size() - size;
+        segment.publish_size(size);
+    }
+
     pub(crate) fn start(&self) -> Offset {
         self.start
     }

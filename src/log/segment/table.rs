@@ -2,8 +2,11 @@
 //!
 //! Rows are written to the file when enough have gathered, when a segment is sealed and on a clean close, never for a
 //! single append. After a crash, recovery rebuilds them. A missing file is an empty table.
+//!
+//! Rows only shorten the walks through a segment. So a search leaves out the rows that the disk cannot read.
 
 use crate::disk::folder::open_files::LazyFile;
+use highwater_platform::disk::direct::BLOCK_BYTES;
 use highwater_platform::disk::{self, File, Reach};
 use highwater_platform::threads;
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -33,17 +36,25 @@ struct Rows<R> {
     written: Option<u64>,
     unwritten: Vec<R>,
     last: Option<R>,
+    /// The file has rows behind `written` that the disk cannot read.
+    has_lost_end: bool,
 }
 
 impl<R: Row> Table<R> {
     /// A table whose file does not exist yet, or is to be overwritten.
     pub(crate) fn empty(file: Arc<LazyFile>) -> Self {
-        Table { file, rows: RwLock::new(Rows { written: Some(0), unwritten: Vec::new(), last: None }) }
+        Table {
+            file,
+            rows: RwLock::new(Rows { written: Some(0), unwritten: Vec::new(), last: None, has_lost_end: false }),
+        }
     }
 
     /// A table whose file, if there is one, is read when it is first needed.
     pub(crate) fn existing(file: Arc<LazyFile>) -> Self {
-        Table { file, rows: RwLock::new(Rows { written: None, unwritten: Vec::new(), last: None }) }
+        Table {
+            file,
+            rows: RwLock::new(Rows { written: None, unwritten: Vec::new(), last: None, has_lost_end: false }),
+        }
     }
 
     pub(crate) fn last(&self) -> io::Result<Option<R>> {
@@ -62,6 +73,11 @@ impl<R: Row> Table<R> {
     pub(crate) fn bytes(&self) -> u64 {
         let rows = self.rows.read();
         (rows.written.unwrap_or(0) + rows.unwritten.len() as u64) * R::BYTES as u64
+    }
+
+    /// Whether [`Table::last`] has returned an earlier row, because the disk cannot read the last one.
+    pub(crate) fn has_lost_end(&self) -> bool {
+        self.rows.read().has_lost_end
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -110,6 +126,9 @@ impl<R: Row> Table<R> {
             if written == 0 {
                 // A crash may have left an older table by this name.
                 file.clear()?;
+            } else if rows.has_lost_end {
+                // A write to a part of a bad block would fail.
+                file.set_len(written * R::BYTES as u64)?;
             }
             file.write_at(&bytes, written * R::BYTES as u64)?;
             rows.written = Some(written + rows.unwritten.len() as u64);
@@ -182,19 +201,23 @@ impl<R: Row> Table<R> {
         written: u64,
         before: impl Fn(&R) -> bool,
     ) -> io::Result<(u64, Option<R>)> {
-        let row_at =
-            |index: u64, count: u64| file.read_within(reach, count as usize * R::BYTES, index * R::BYTES as u64);
-        let (mut low, mut high) = (0, written);
+        let rows_at = |index: u64, count: u64| {
+            readable(file.read_within(reach, count as usize * R::BYTES, index * R::BYTES as u64))
+        };
+        let (mut low, mut high, mut at_low) = (0, written, None);
         while high - low > BLOCK_ROWS {
-            let middle = low + (high - low) / 2;
-            let bytes = row_at(middle, 1)?;
-            if bytes.len() == R::BYTES && before(&R::decode(&bytes)) {
-                low = middle;
-            } else {
-                high = middle;
+            let mut middle = low + (high - low) / 2;
+            let mut probed = rows_at(middle, 1)?;
+            let behind_block = middle + (BLOCK_BYTES / R::BYTES) as u64 + 2;
+            if probed.is_none() && behind_block < high {
+                (middle, probed) = (behind_block, rows_at(behind_block, 1)?);
+            }
+            match probed.filter(|bytes| bytes.len() == R::BYTES).map(|bytes| R::decode(&bytes)).filter(&before) {
+                Some(row) => (low, at_low) = (middle, Some(row)),
+                None => high = middle,
             }
         }
-        let bytes = row_at(low, high - low)?;
+        let Some(bytes) = rows_at(low, high - low)? else { return Ok((low + u64::from(at_low.is_some()), at_low)) };
         let mut count = low;
         let mut last = None;
         for row in bytes.chunks_exact(R::BYTES).map(R::decode) {
@@ -214,17 +237,33 @@ impl<R: Row> Table<R> {
         // This runs once for each table, but the first append after a restart comes here, too.
         threads::blocking(|| {
             // A row torn by a crash does not count.
-            let written = match disk::len(&self.file.path()) {
+            let mut written = match disk::len(&self.file.path()) {
                 Ok(length) => length / R::BYTES as u64,
                 Err(e) if e.kind() == io::ErrorKind::NotFound => 0,
                 Err(e) => return Err(e),
             };
-            if written > 0 {
-                let bytes = self.file.get()?.read_vec_at(R::BYTES, (written - 1) * R::BYTES as u64)?;
-                rows.last = (bytes.len() == R::BYTES).then(|| R::decode(&bytes));
+            while written > 0 {
+                let position = (written - 1) * R::BYTES as u64;
+                if let Some(bytes) = readable(self.file.get()?.read_vec_at(R::BYTES, position))? {
+                    rows.last = (bytes.len() == R::BYTES).then(|| R::decode(&bytes));
+                    break;
+                }
+                logging::warn!(
+                    path = %self.file.path().display(),
+                    "the disk cannot read the end of this index, so the segment is read without it; test the disk"
+                );
+                (written, rows.has_lost_end) = ((position - position % BLOCK_BYTES as u64) / R::BYTES as u64, true);
             }
             rows.written = Some(written);
             Ok(())
         })
+    }
+}
+
+/// Returns `None` for a bad sector.
+fn readable<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    match read {
+        Err(error) if disk::is_unreadable(&error) => Ok(None),
+        read => read.map(Some),
     }
 }

@@ -1,19 +1,18 @@
 //! Tells a write that a crash interrupted from a whole batch whose bytes have changed since.
 //!
-//! Only the second can have been acknowledged. A recovery cuts both off, but it must report the second as a loss, or
-//! its replica could lead without acknowledged records.
+//! Only the second can have been acknowledged. A recovery must save the second or report it as a loss, or its
+//! replica could lead without acknowledged records.
 
 use super::batch_check::{BLOCK_BYTES, CRC_COVERS_FROM, FileWindow};
+use super::flipped_bit::bit_from_end;
 use highwater_ids::Offset;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD};
-use std::{io, iter};
+use std::io;
 
 /// A disk writes this many bytes at once.
 const SECTOR_BYTES: u64 = 512;
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
-/// That of CRC-32C, with its lowest power first.
-const POLYNOMIAL: u32 = 0x82F6_3B78;
 
 /// Whether the bad batch at `position`, which should begin with the offset `next`, may be an interrupted write.
 pub(super) fn may_be_torn(window: &mut FileWindow<'_>, position: u64, next: Offset) -> io::Result<bool> {
@@ -32,19 +31,11 @@ pub(super) fn may_be_torn(window: &mut FileWindow<'_>, position: u64, next: Offs
     }
     let Some(end) = end_for(length) else { return Ok(true) };
     let difference = crc ^ window.crc(position + CRC_COVERS_FROM, end)?;
-    if is_at_most_one_bit(difference, end - position - CRC_COVERS_FROM) {
+    if difference.count_ones() <= 1 || bit_from_end(difference, end - position - CRC_COVERS_FROM).is_some() {
         return Ok(false);
     }
     let is_in_place = BatchHeader::parse(&bytes).is_ok_and(|header| header.base_offset == next);
     Ok(!is_in_place || has_unwritten_part(window, position, end)?)
-}
-
-/// Whether one flipped bit explains the difference between two CRCs: a bit of the CRC, or of the bytes that it covers.
-fn is_at_most_one_bit(difference: u32, covered_bytes: u64) -> bool {
-    // A CRC is linear, so each bit changes it by a value of its own. These are the values, from the last bit on.
-    let changes = iter::successors(Some(POLYNOMIAL), |change| Some((change >> 1) ^ ((change & 1) * POLYNOMIAL)));
-    let bits = 8 * covered_bytes.min(BLOCK_BYTES as u64) as usize;
-    difference.count_ones() <= 1 || changes.take(bits).any(|change| change == difference)
 }
 
 /// Whether the batch ends in zeros, or has only zeros in one sector. A whole batch mostly ends in one zero.

@@ -72,6 +72,12 @@ impl HighWatermarkFile {
         self.write_cuts_if(|marks| marks.get(&id).is_none_or(|mark| *mark > end))
     }
 
+    /// Prepares for a replica that moves here. This file, or a write under way, may have its mark from before a cut.
+    pub(crate) fn admit(&self, id: TopicPartition, mark: Offset) -> io::Result<()> {
+        self.note_cut(id, mark);
+        self.write_cuts_if(|marks| marks.get(&id).is_some_and(|stored| *stored > mark))
+    }
+
     /// Zeroes the marks of replicas that leave this broker, because they may come back empty.
     pub(crate) fn reset(&self, ids: &[TopicPartition]) -> io::Result<()> {
         ids.iter().for_each(|id| self.note_cut(*id, Offset::ZERO));

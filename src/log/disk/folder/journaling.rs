@@ -4,16 +4,17 @@
 //! opens until it is done. So nothing is staged, and the journal makes no new files in place of the old ones.
 
 use super::context::Context;
-use super::{LogFolder, PARTITIONS};
+use super::strays::{self, Stray, UNREPLAYED_SUFFIX};
+use super::{LogFolder, PARTITIONS, parse_name};
 use crate::disk::journal::checkpointer::Checkpointer;
 use crate::disk::journal::file::FILE_NAMES;
-use crate::disk::journal::replay::Replay;
+use crate::disk::journal::replay::{LogDirectories, Replay};
 use crate::error::FolderError;
 use crate::segment::tail;
-use highwater_ids::TopicPartition;
+use highwater_ids::{Offset, TopicPartition};
 use highwater_platform::{clock, disk};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -64,7 +65,13 @@ impl LogFolder {
 
     fn replay(&self) -> io::Result<()> {
         let (path, context) = (self.path(), &self.inner.context);
-        let logs = self.inner.names.lock().iter().map(|(id, name)| (*id, path.join(name))).collect();
+        let second_copy = |entry: disk::Entry| {
+            let name = entry.name.strip_suffix(UNREPLAYED_SUFFIX)?;
+            Some((parse_name(name)?, name.to_string(), path.join(&entry.name)))
+        };
+        let second_copies = Vec::from_iter(disk::list(path)?.into_iter().filter_map(second_copy));
+        let mut logs: LogDirectories = second_copies.iter().map(|(id, _, copy)| (*id, copy.clone())).collect();
+        logs.extend(self.inner.names.lock().iter().map(|(id, name)| (*id, path.join(name))));
         // An earlier try may have removed a file of the journal without a sync.
         let synced = if self.is_replay_postponed() { disk::sync_dir(path) } else { Ok(()) };
         let replay = synced.and_then(|()| Replay::read(path));
@@ -73,7 +80,41 @@ impl LogFolder {
             if !disk::is_transient(error) && !disk::is_open_failure(error) {
                 self.go_offline(error);
             }
-        })
+        })?;
+        // No log has opened yet, so the entries of a later journal never reach these copies.
+        for (_, name, copy) in second_copies {
+            let stray = Stray { since_ms: clock::wall_ms(), bytes: disk::bytes_in(&copy)? };
+            let name = strays::stray_name(&name, stray.since_ms);
+            disk::rename_folder(&copy, &path.join(&name))?;
+            self.inner.strays.lock().add(name, stray);
+            disk::sync_dir(path)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the segment and the position up to which a postponed replay will write a log.
+    pub(crate) fn unreplayed_end(&self, id: TopicPartition) -> io::Result<(Offset, u64)> {
+        if !self.is_replay_postponed() {
+            return Ok(Default::default());
+        }
+        let plan = Replay::read(self.path())?.into_plan();
+        let ends = plan
+            .segments_of(id)
+            .filter_map(|it| it.runs.last().map(|run| (it.base, run.position + run.bytes.len() as u64)));
+        Ok(ends.max().unwrap_or_default())
+    }
+
+    /// Sets a replica aside that another directory holds too, and returns its new path. During a postponed replay it
+    /// becomes a stray only once it has its records from the journal.
+    pub(crate) fn set_second_copy_aside(&self, id: TopicPartition) -> Result<Option<PathBuf>, FolderError> {
+        let Some((name, path)) = self.closed(id)?.filter(|_| self.is_replay_postponed()) else {
+            return Ok(self.keep_as_stray(id, clock::wall_ms())?.map(|stray| stray.path));
+        };
+        let aside = self.path().join(name + UNREPLAYED_SUFFIX);
+        let renamed = disk::rename_folder(&path, &aside).and_then(|()| disk::sync_dir(self.path()));
+        renamed.map_err(|source| FolderError::Io { path, source })?;
+        self.forget(id);
+        Ok(Some(aside))
     }
 
     /// Whether the log directory at `path` has a journal, open or not.

@@ -20,6 +20,8 @@ pub(crate) struct SharedSync {
     /// Open since the start, so that a sync through it reports every write-back that has failed since.
     folder: File,
     is_honoured: bool,
+    /// The file system is known to store changes of names in their order.
+    pub orders_names: bool,
     /// Logs of an earlier run that this run has not touched.
     untouched: Mutex<BTreeSet<TopicPartition>>,
     /// Whether the sync at the start has succeeded.
@@ -32,6 +34,7 @@ impl SharedSync {
         Ok(SharedSync {
             folder: File::open_to_read(folder)?,
             is_honoured,
+            orders_names: matches!(disk::file_system::kind(folder), Some("ext4" | "XFS" | "btrfs" | "tmpfs")),
             untouched: Mutex::default(),
             first: OnceLock::new(),
         })

@@ -19,7 +19,7 @@ use crate::segment::parse_file_name;
 use highwater_budget::descriptors::DescriptorShares;
 use highwater_ids::*;
 use highwater_platform::disk::free_space::FreeSpace;
-use highwater_platform::{clock, disk, random};
+use highwater_platform::{disk, random};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -79,11 +79,11 @@ impl FolderSet {
         for (number, folder) in self.numbered() {
             for PartitionFolder { id, path } in folder.found()? {
                 if let Some((other, other_path)) = best.get(&id) {
-                    let is_better = rank(folder, &path)? > rank(other, other_path)?;
+                    let is_better = rank(folder, id, &path)? > rank(other, id, other_path)?;
                     let worse = if is_better { other } else { folder };
-                    if let Some(aside) = worse.keep_as_stray(id, clock::wall_ms())? {
+                    if let Some(aside) = worse.set_second_copy_aside(id)? {
                         logging::warn!(
-                            partition = %id, path = %aside.path.display(),
+                            partition = %id, path = %aside.display(),
                             "two log folders hold this replica: this copy is set aside, and may be removed"
                         );
                     }
@@ -108,17 +108,17 @@ impl FolderSet {
     }
 }
 
-/// Orders two copies of a replica: one with records beats an empty one, then a trusted one wins, then the longer one.
-fn rank(folder: &LogFolder, path: &Path) -> Result<(bool, bool, (Offset, u64)), FolderError> {
-    folder.finish_replay()?;
+/// Orders two copies of a replica: one with records beats an empty one, then a trusted one wins, then the longer one,
+/// and then one that can be served now.
+fn rank(folder: &LogFolder, id: TopicPartition, path: &Path) -> Result<(bool, bool, (Offset, u64), bool), FolderError> {
     let failed = |source| FolderError::Io { path: path.to_path_buf(), source };
-    let mut end = (Offset::ZERO, 0);
+    let mut end = folder.unreplayed_end(id).map_err(failed)?;
     for entry in disk::list(path).map_err(failed)? {
         if let Some((base, "log")) = parse_file_name(&entry.name) {
             end = end.max((base, disk::len(&path.join(&entry.name)).map_err(failed)?));
         }
     }
-    Ok((end != (Offset::ZERO, 0), !folder.may_have_lost_writes(), end))
+    Ok((end != (Offset::ZERO, 0), !folder.may_have_lost_writes(), end, !folder.is_replay_postponed()))
 }
 
 /// Returns the list for a data folder without one. Version 0.1.0 kept all replicas in the data folder, so they are

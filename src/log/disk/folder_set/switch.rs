@@ -19,10 +19,11 @@ impl FolderSet {
     /// Replaces `log` by its copy. The caller holds the log's lock, and no flush is under way.
     ///
     /// After an error `log` goes on in its old folder, unless that disk has failed.
-    pub fn switch(&self, log: &mut PartitionLog, copy: &mut LogCopy) -> Result<(), MoveError> {
+    pub fn switch(&self, log: &mut PartitionLog, copy: &mut LogCopy, high_watermark: Offset) -> Result<(), MoveError> {
         if log.is_offline() || !self.is_moving_to(copy.id, copy.target) {
             return Err(MoveError::Cancelled);
         }
+        copy.to.admit_high_watermark(copy.id, high_watermark)?;
         let (from, to) = (HeldFolder::open(&copy.from)?, HeldFolder::open(&copy.to)?);
         // A disk without any free space cannot close the log cleanly. The copy is recovered then.
         let clean = log.leave_folder();

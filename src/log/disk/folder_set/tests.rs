@@ -4,6 +4,8 @@ use super::copy::LogCopy;
 use super::opening::FolderSetConfig;
 use super::*;
 use crate::error::{AppendError, MoveError};
+use crate::inspect::batches::Found;
+use crate::inspect::journaled::JournaledLogs;
 use crate::testing::{Batch, compact, config, flush, keyed, records_of, valid};
 use highwater_platform::disk;
 use highwater_platform::disk::faults::{Fault, Operation, arm, end_after};
@@ -203,7 +205,7 @@ fn a_move_follows_each_change_of_the_log() {
             copy.catch_up(&layout, &mut pace).unwrap();
             assert!(pieces >= moment);
             let before = records_of(&log);
-            set.switch(&mut log, &mut copy).unwrap();
+            set.switch(&mut log, &mut copy, Offset::ZERO).unwrap();
             assert!(log.folder().starts_with(node.path("b")));
             assert_eq!(records_of(&log), before, "change {number} at {moment}");
             write(&mut log, 1);
@@ -223,7 +225,7 @@ fn a_moved_log_knows_its_producers_and_its_epoch() {
     let batch = valid(Batch::at(0).producer(7, 0, 0).bytes());
     log.append_as_leader(&batch, LeaderEpoch(0), 0).unwrap();
     log.begin_epoch(LeaderEpoch(4)).unwrap();
-    set.switch(&mut log, &mut copy).unwrap();
+    set.switch(&mut log, &mut copy, Offset::ZERO).unwrap();
     assert_eq!(log.latest_epoch(), Some((LeaderEpoch(4), Offset(13))));
     assert!(log.append_as_leader(&batch, LeaderEpoch(4), 0).unwrap().duplicate);
 }
@@ -236,7 +238,7 @@ fn a_crash_at_any_change_of_a_move_leaves_the_whole_log() {
         let (mut log, mut copy) = (open(&set, 0), node.begin_move(&set));
         let before = records_of(&log);
         let armed = end_after(node.0.path(), changes);
-        let is_done = set.switch(&mut log, &mut copy).is_ok() && set.online().count() == 2;
+        let is_done = set.switch(&mut log, &mut copy, Offset::ZERO).is_ok() && set.online().count() == 2;
         drop((log, copy, set, armed));
         let set = node.start();
         assert_eq!(records_of(&open(&set, 0)), before, "after {changes} changes");
@@ -255,7 +257,7 @@ fn a_log_stays_and_serves_if_its_target_fails_or_is_full() {
         let set = node.start();
         let (mut log, mut copy) = (open(&set, 0), node.begin_move(&set));
         let _armed = arm(&node.path("b"), fault);
-        assert!(set.switch(&mut log, &mut copy).is_err());
+        assert!(set.switch(&mut log, &mut copy, Offset::ZERO).is_err());
         write(&mut log, 1);
         assert_eq!((records_of(&log).len(), set.number_of(id(0))), (13, Some(0)));
         assert_eq!(set.is_replica_offline(id(1)), fault.operation == Operation::Sync);
@@ -273,7 +275,7 @@ fn a_passing_error_in_a_switch_takes_no_folder_offline() {
         write(&mut log, 3);
         let path = if below == "a" { log.folder().to_path_buf() } else { node.path(below) };
         let armed = arm(&path, Fault { operation, ..Fault::full_after(0) });
-        assert!(set.switch(&mut log, &mut copy).is_err());
+        assert!(set.switch(&mut log, &mut copy, Offset::ZERO).is_err());
         drop(armed);
         assert_eq!(set.online().count(), 2, "{operation:?} below {below:?}");
         write(&mut log, 20);
@@ -289,7 +291,7 @@ fn a_log_moves_off_a_disk_without_a_free_byte() {
     let (mut log, mut copy) = (open(&set, 0), node.begin_move(&set));
     write(&mut log, 3);
     let _armed = arm(&node.path("a"), Fault::full_after(0));
-    set.switch(&mut log, &mut copy).unwrap();
+    set.switch(&mut log, &mut copy, Offset::ZERO).unwrap();
     assert_eq!((records_of(&log).len(), set.online().count()), (15, 2));
 }
 
@@ -301,7 +303,7 @@ fn a_move_takes_a_tail_along_that_the_full_disk_refuses() {
     log.set_write_path(crate::config::WritePath::Deferred);
     log.append_as_leader(&keyed(BatchBuilder::new(), &[("last", Some("value"))]), LeaderEpoch(0), 0).unwrap();
     let _armed = arm(&node.path("a"), Fault::full_after(0));
-    set.switch(&mut log, &mut copy).unwrap();
+    set.switch(&mut log, &mut copy, Offset::ZERO).unwrap();
     assert_eq!((records_of(&log).len(), set.online().count()), (13, 2));
 }
 
@@ -333,4 +335,50 @@ fn a_deletion_removes_no_file_before_it_is_durable_and_is_finished_by_the_next_s
     let set = node.start();
     set.online().for_each(|folder| folder.context().remover.wait());
     assert_eq!((folders(), set.found().unwrap()), (0, Vec::new()));
+}
+
+#[test]
+fn a_move_lowers_a_high_watermark_from_before_a_cut() {
+    let node = Node::with_records();
+    let set = node.start();
+    let mut log = open(&set, 0);
+    set.members()[1].online().unwrap().store_high_watermarks(&[(id(0), Offset(12))].into()).unwrap();
+    let collect = || {
+        log.truncate_to(Offset(5)).unwrap();
+        set.switch(&mut log, &mut node.begin_move(&set), Offset(5)).unwrap();
+        assert_eq!(set.load_high_watermarks().unwrap()[&id(0)], Offset(5), "the mark of an earlier stay");
+        [(id(0), Offset(12))].into()
+    };
+    set.store_high_watermarks(collect).unwrap();
+    assert_eq!(set.load_high_watermarks().unwrap()[&id(0)], Offset(5), "a mark that was collected before the cut");
+}
+
+#[test]
+fn a_second_copy_on_a_full_disk_holds_up_no_start_and_keeps_its_journaled_records() {
+    let node = Node::new();
+    let set = node.start();
+    let [first, second] = [0, 1].map(|number| set.members()[number].online().unwrap().clone());
+    write(&mut second.log(id(0), "t", config()).unwrap(), 12);
+    assert!(first.context().journal.checkpoint().unwrap());
+    let mut log = first.log(id(0), "t", config()).unwrap();
+    log.allow_journaled_first_flush();
+    log.append_as_leader(&valid(Batch::at(0).bytes()), LeaderEpoch(0), 0).unwrap();
+    let task = log.begin_journaled_flush().unwrap();
+    log.end_flush(&task, &task.sync());
+    let (directory, segment) = (log.folder().to_path_buf(), log.folder().join("00000000000000000000.log"));
+    drop((task, log, first, second, set));
+    disk::remove_file(&segment).unwrap();
+    let mut logs = JournaledLogs::default();
+    assert_eq!(logs.segments(&directory).unwrap(), std::slice::from_ref(&segment));
+    assert!(matches!(logs.open(&segment).unwrap().walk(Offset::ZERO).step(), Ok(Found::Batch(_))));
+
+    let full = arm(&directory, Fault::full_after(0));
+    let set = node.open();
+    assert!(set.members()[0].online().unwrap().is_replay_postponed());
+    assert_eq!(open(&set, 0).log_end(), Offset(12));
+    drop((set, full));
+    assert_eq!(node.open().stray_totals().folders, 1);
+    let stray = disk::list(&node.path("a/partitions")).unwrap().into_iter().find(|it| it.name.ends_with("-stray"));
+    let kept = directory.with_file_name(stray.unwrap().name).join(segment.file_name().unwrap());
+    assert_eq!(disk::read_file(&kept).unwrap(), Some(Batch::at(0).bytes()));
 }

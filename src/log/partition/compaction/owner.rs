@@ -135,7 +135,8 @@ impl PartitionLog {
         committed.inspect_err(|error| self.go_offline_unless_transient(error))?;
         // From here on the new files belong to the log, whatever happens.
         let new: Vec<(Offset, u64)> = new.into_iter().map(NewSegment::keep).collect();
-        swap.carry_out(&self.folder, &self.context.remover).map_err(|error| self.offline_after(error))?;
+        let is_ordered = self.context.shared_sync.orders_names;
+        swap.carry_out(&self.folder, &self.context.remover, is_ordered).map_err(|error| self.offline_after(error))?;
         let open = |(base, bytes)| Segment::existing(&self.context.files, &self.folder, base, bytes);
         self.segments.allow_gaps_below(gaps_end);
         Ok(self.segments.replace(indexes, new.into_iter().map(open).collect()))

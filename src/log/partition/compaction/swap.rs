@@ -6,14 +6,16 @@
 //! ```
 //!
 //! A log that is opened with a list carries the swap out again, from the beginning: each step can be repeated. Without
-//! a list the new segments are only temporary files, which every opening removes. The steps are changes of names in
-//! one folder, which reach the disk in their order.
+//! a list the new segments are only temporary files, which every opening removes. A file system with a journal
+//! stores the steps in their order. On any other, the directory is synced between them.
 
 use crate::disk::folder::remover::Remover;
+use crate::disk::shortage;
 use crate::error::ReadError;
 use crate::segment::file_name;
 use highwater_ids::Offset;
 use highwater_platform::disk::{self, TEMPORARY_SUFFIX};
+use highwater_platform::threads;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -78,8 +80,14 @@ impl Swap {
         disk::rename(&self.temporary_path(folder), &folder.join(SWAP_FILE))
     }
 
-    /// Puts the new files in the place of the old ones. This only changes names, and syncs nothing.
-    pub(crate) fn carry_out(&self, folder: &Path, remover: &Remover) -> io::Result<()> {
+    /// Puts the new files in the place of the old ones. `is_ordered` says that the file system stores changes of names
+    /// in their order, so that nothing is synced.
+    pub(crate) fn carry_out(&self, folder: &Path, remover: &Remover, is_ordered: bool) -> io::Result<()> {
+        let keep_order = || match is_ordered {
+            true => Ok(()),
+            false => threads::blocking(|| shortage::outlast(|| disk::sync_dir(folder))),
+        };
+        keep_order()?;
         for base in &self.new {
             for extension in EXTENSIONS {
                 let from = folder.join(temporary_name(self.id, *base, extension));
@@ -95,6 +103,7 @@ impl Swap {
                 remover.remove_later(&folder.join(file_name(*base, extension)))?;
             }
         }
+        keep_order()?;
         disk::remove_file(&folder.join(SWAP_FILE))
     }
 
@@ -112,7 +121,7 @@ pub(crate) fn finish_interrupted(folder: &Path, remover: &Remover) -> Result<(),
         let reason = format!("the file {SWAP_FILE} cannot be read, so it is unknown which segments are the log's");
         return Err(ReadError::Damaged(reason));
     };
-    Ok(swap.carry_out(folder, remover)?)
+    Ok(swap.carry_out(folder, remover, false)?)
 }
 
 #[cfg(test)]
@@ -145,7 +154,7 @@ mod tests {
             swap.prepare(folder.path()).unwrap();
             swap.commit(folder.path()).unwrap();
             let end = disk::faults::end_after(folder.path(), changes);
-            let is_whole = swap.carry_out(folder.path(), &remover).is_ok();
+            let is_whole = swap.carry_out(folder.path(), &remover, false).is_ok();
             drop(end);
             finish_interrupted(folder.path(), &remover).unwrap();
             remover.wait();

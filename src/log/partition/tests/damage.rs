@@ -42,6 +42,12 @@ fn flip(path: &Path, position: u64) {
     file.write_at(&[byte[0] ^ 4], position).unwrap();
 }
 
+/// Flips two bits, which no CRC can locate.
+fn spoil(path: &Path, position: u64) {
+    let file = File::open(path).unwrap();
+    file.write_at(&[file.read_vec_at(1, position).unwrap()[0] ^ 12], position).unwrap();
+}
+
 /// Makes a whole pass in small steps.
 fn pass(log: &PartitionLog, step: u64) -> Option<Damage> {
     let (reader, mut cursor, mut bytes) = (log.reader(), ScrubCursor::default(), 0);
@@ -307,11 +313,8 @@ fn bytes_behind_the_last_batch_of_a_sealed_segment_are_cut_off() {
 
     let folder = LogFolder::open(data.path(), true).unwrap();
     let mut log = open(&folder, small());
-    log.note_damage(pass(&log, 1 << 20).unwrap());
-    assert_eq!(log.cut_damage().unwrap(), end);
-    for _ in 0..6 {
-        append(&mut log, 2);
-    }
+    assert!(log.trim_stray_bytes(&pass(&log, 1 << 20).unwrap()).unwrap());
+    assert_eq!((disk::len(&path).unwrap(), log.segments[1].base, log.log_end()), (size, end, Offset(24)));
     assert_eq!(pass(&log, 1 << 20), None);
 }
 
@@ -341,7 +344,7 @@ fn damage_that_retention_takes_away_is_no_damage_any_more() {
     assert_eq!(pass(&log, 1 << 20), None, "the scrub ignores damage below the log start");
 }
 
-/// Writes a log, flips a bit in one of its last batches or cuts the file there, and opens the log after a crash.
+/// Writes a log, spoils a byte in one of its last batches or cuts the file there, and opens the log after a crash.
 /// Returns the damage found, the log's end, and the batch's offset.
 fn crash_with(batch_from_end: usize, byte: u64, torn: bool) -> (Option<Damage>, Offset, Offset) {
     let (data, folder) = new_folder(false);
@@ -356,7 +359,7 @@ fn crash_with(batch_from_end: usize, byte: u64, torn: bool) -> (Option<Damage>, 
     if torn {
         File::open(&path).unwrap().set_len(batch.position as u64 + byte).unwrap();
     } else {
-        flip(&path, batch.position as u64 + byte);
+        spoil(&path, batch.position as u64 + byte);
     }
     let folder = LogFolder::open(data.path(), false).unwrap();
     let log = open(&folder, config());
@@ -369,12 +372,15 @@ fn crash_with(batch_from_end: usize, byte: u64, torn: bool) -> (Option<Damage>, 
 
 #[test]
 fn recovery_tells_damage_from_a_write_that_was_cut_short() {
-    for byte in [0, 8, 16, 30, 70] {
+    for byte in [0, 8, 16, 26, 60] {
         let (found, end, from) = crash_with(3, byte, false);
         assert_eq!(end, from, "the log ends before the damaged batch");
         let found = found.unwrap_or_else(|| panic!("byte {byte}: good batches follow, so this is damage"));
         assert!(found.is_cut() && found.from == from, "{found:?}");
     }
+    let (found, end, from) = crash_with(3, 70, false);
+    let found = found.map(|damage| damage.from..damage.to);
+    assert_eq!((found, end), (Some(from..from + 2), Offset(12)), "an intact header leads to the later batches");
     let (found, end, from) = crash_with(1, 70, true);
     assert_eq!((found, end), (None, from), "a half-written last batch was never acknowledged, so it is no damage");
     let (found, end, from) = crash_with(1, 70, false);
@@ -410,7 +416,7 @@ fn a_lost_header_below_the_recovery_point_does_not_keep_the_log_closed() {
     let (path, from) = (log.segments[1].log.path(), log.segments[1].base);
     let snapshots: Vec<_> = log.snapshots.paths(..).collect();
     drop((log, folder));
-    flip(&path, 16);
+    spoil(&path, 16);
     // Without the snapshots the producers are rebuilt from headers.
     snapshots.iter().for_each(|path| disk::remove_file(path).unwrap());
     let folder = LogFolder::open(data.path(), false).unwrap();
@@ -467,5 +473,41 @@ fn a_checking_reader_gets_no_flipped_bit_and_never_waits_or_skips() {
             assert!(reader.check(ScrubCursor::at(next), ALL, 1 << 20).unwrap().damage.is_some());
             flip(&segment.log.path(), position);
         }
+    }
+}
+
+#[test]
+fn recovery_corrects_one_flipped_bit_anywhere_in_a_batch() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    (0..4).for_each(|_| append(&mut log, 1));
+    let (path, size) = (log.active().log.path(), log.active().size() as usize);
+    drop(log);
+    let file = File::open(&path).unwrap();
+    let good = file.read_vec_at(size, 0).unwrap();
+    for position in size / 4..size / 2 {
+        file.write_at(&[good[position] ^ (1 << (position % 8))], position as u64).unwrap();
+        assert_eq!(open(&folder, config()).damage(), None, "byte {position}");
+        assert_eq!(file.read_vec_at(size, 0).unwrap(), good, "byte {position}");
+    }
+}
+
+#[test]
+fn damage_without_another_copy_is_corrected_or_blanked() {
+    for byte in [8, 16, 70] {
+        let (_data, folder) = new_folder(false);
+        let mut log = write(&folder);
+        let (path, from) = (log.segments[1].log.path(), log.segments[1].base);
+        flip(&path, byte);
+        log.note_damage(pass(&log, 1 << 20).unwrap());
+        assert!(log.correct_flipped_bit().unwrap() && pass(&log, 1 << 20).is_none());
+        spoil(&path, byte);
+        log.note_damage(pass(&log, 1 << 20).unwrap());
+        assert!(!log.correct_flipped_bit().unwrap());
+        assert_eq!(log.blank_damage().unwrap(), Some(from..from + 2));
+        assert_eq!((log.damage(), pass(&log, 1 << 20)), (None, None));
+        let blank = log.reader().read(from, 1, ALL, true).unwrap().bytes;
+        assert_eq!(highwater_records::control::decode_batch(&blank, 1 << 20).unwrap(), None);
+        ValidBatches::from_leader(blank).unwrap();
     }
 }

@@ -108,7 +108,7 @@ fn cut_at_every_byte_of_the_last_two_batches() {
 }
 
 #[test]
-fn damage_in_the_middle_ends_the_log_there() {
+fn a_lost_header_in_the_middle_ends_the_log_there() {
     let (_data, folder) = new_folder(false);
     let mut log = open(&folder, small());
     write(&mut log);
@@ -121,9 +121,9 @@ fn damage_in_the_middle_ends_the_log_there() {
     for (i, batch) in batches.iter().enumerate() {
         image.lay_out(&path);
         let file = File::open(&first).unwrap();
-        let position = (batch.position + 70) as u64;
+        let position = (batch.position + 16) as u64;
         let byte = file.read_vec_at(1, position).unwrap()[0];
-        file.write_at(&[byte ^ 0x40], position).unwrap();
+        file.write_at(&[byte ^ 0x60], position).unwrap();
         let mut log = open(&folder, small());
         assert_eq!(log.log_end(), batch.header.base_offset, "batch {i}");
         assert_eq!(log.segments.len(), 1, "later segments do not follow any more");

@@ -1,0 +1,50 @@
+//! Decides how a recovery gets past a damaged batch, because no other replica may have the records behind it.
+
+use super::batch_check::{FileWindow, Place, check};
+use super::flipped_bit::{self, Correction};
+use super::torn_write::may_be_torn;
+use highwater_ids::LeaderEpoch;
+use highwater_platform::disk::File;
+use highwater_records::batch::BatchHeader;
+use std::io;
+
+pub(crate) enum Salvage {
+    Correct(Correction),
+    /// Only the records are damaged. The header tells all that the indexes, epochs and producers need.
+    StepOver(BatchHeader),
+    Cut,
+}
+
+/// Decides on the batch at `position`. `epoch` is that of the batch before it. `is_synced` says that no write to the
+/// file was interrupted.
+pub(crate) fn decide(
+    file: &File,
+    position: u64,
+    place: Place,
+    epoch: LeaderEpoch,
+    is_synced: bool,
+) -> io::Result<Salvage> {
+    let window = &mut FileWindow::new(file, file.len()?);
+    if let Some(correction) = flipped_bit::find(window, position, place, epoch)? {
+        return Ok(Salvage::Correct(correction));
+    }
+    // The fields of the producer lie between the two counts of records, which must agree. The outcome of a transaction
+    // is not in its marker's header.
+    let is_intact = |header: &BatchHeader| {
+        header.base_offset == place.next
+            && header.leader_epoch >= epoch
+            && header.has_all_records()
+            && !header.is_control()
+    };
+    let Some(header) = window.header_at(position)?.filter(is_intact) else { return Ok(Salvage::Cut) };
+    let (after, end) = (position + header.size() as u64, header.end_offset());
+    let is_followed = match after < window.length() {
+        true => check(window, after, Place::at(end), header.leader_epoch)?.is_ok(),
+        false => after == window.length() && place.segment_end == Some(end),
+    };
+    // A power cut may keep a later write without an earlier one. Neither was acknowledged then.
+    let keeps = is_followed
+        && check(window, position, place, epoch)?.is_err()
+        && (is_synced || !may_be_torn(window, position, place.next)?);
+    Ok(if keeps { Salvage::StepOver(header) } else { Salvage::Cut })
+}
