@@ -96,6 +96,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::ChangeMirrors(_)
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
+        | Intent::ChangeByLeaders(_)
         | Intent::ReportLoss { .. }
         | Intent::ReportDamage { .. } => true,
         Intent::CreateTopics { validate_only, .. } | Intent::CreatePartitions { validate_only, .. } => *validate_only,
@@ -125,6 +126,7 @@ fn is_of_clients(intent: &Intent) -> bool {
             | Intent::ChangeGroups(_)
             | Intent::ChangeAccess(_)
             | Intent::ChangeSchemas(_)
+            | Intent::ChangeByLeaders(_)
             | Intent::AlterReassignments { .. }
             | Intent::ElectPreferred { .. }
             | Intent::CreateMirrorTopics { .. }

@@ -66,6 +66,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::Upgrade(_)
         | Intent::Balance(_)
         | Intent::ChangeBucket(_)
+        | Intent::ChangeByLeaders(_)
         | Intent::ChangeSchemas(_)
         | Intent::ChangeHistory(_)
         | Intent::ChangeVoters(_)) => vec![whole],

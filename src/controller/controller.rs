@@ -21,7 +21,7 @@ use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent,
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
-use highwater_proto::metadata::{HistoryChange, SchemasChange, change};
+use highwater_proto::metadata::{HistoryChange, LeadersChange, SchemasChange, change};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -202,6 +202,12 @@ impl Controller {
                 let command = Command::from(change::Kind::Schemas(change));
                 let _room = self.capacity.admit(&self.quorum, &command).await?;
                 let (index, answer) = self.propose(command).await?;
+                Ok((index, one_result(answer)))
+            }
+            Intent::ChangeByLeaders(encoded) => {
+                let change =
+                    LeadersChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                let (index, answer) = self.propose(Command::from(change::Kind::Leaders(change))).await?;
                 Ok((index, one_result(answer)))
             }
             Intent::Barrier => self.barrier().await.map(|index| (index, IntentAnswer::Barrier(index))),

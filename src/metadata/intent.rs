@@ -15,7 +15,7 @@ use super::tier_change::TierChange;
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
 use highwater_ids::*;
-use highwater_proto::metadata::HistoryChange;
+use highwater_proto::metadata::{HistoryChange, LeadersChange};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -141,6 +141,14 @@ pub enum Intent {
     ChangeSchemas(Vec<u8>),
     /// An encoded `HistoryChange`. The sender finds the outcome in the image. Known since 0.6.0.
     ChangeHistory(Vec<u8>),
+    /// An encoded `LeadersChange`. The sender finds the outcome in the image. Known since 0.6.0.
+    ChangeByLeaders(Vec<u8>),
+}
+
+impl From<LeadersChange> for Intent {
+    fn from(change: LeadersChange) -> Intent {
+        Intent::ChangeByLeaders(change.encode_to_vec())
+    }
 }
 
 impl From<HistoryChange> for Intent {

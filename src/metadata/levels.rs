@@ -103,6 +103,8 @@ features! {
     6 ListedVoters "votes for the controllers that join a single node";
     /// The image keeps the forks of partitions, and committed offsets carry their topic id and epoch.
     6 Forks "positions that follow unclean elections and recreated topics";
+    6 StoredPurges "purges that hold under every leader";
+    6 Resignations "eligible leaders with a full disk";
 }
 
 impl Feature {

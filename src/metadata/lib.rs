@@ -12,7 +12,8 @@
 //!
 //! `levels` says what may be stored before an upgrade is finalized. `voters` has the rules for changing the voters of
 //! the Raft group. `config_view` and `config_edit` describe and change configs, for the Kafka APIs and the admin API
-//! alike. `schemas` holds the schema registry's part of the image. `history` tells where logs have lost records.
+//! alike. `schemas` holds the schema registry's part of the image. `history` tells where logs have lost records,
+//! and `purges` which records were deleted on request.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -40,6 +41,7 @@ pub mod lineage;
 pub mod mirror_change;
 pub mod needed_features;
 mod publisher;
+pub mod purges;
 pub mod quorum;
 pub mod raft;
 pub mod schemas;

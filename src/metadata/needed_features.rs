@@ -50,6 +50,7 @@ impl Command {
                 Some(Kind::AwaitVoters(_)) => Some(Feature::ListedVoters),
                 Some(Kind::Schemas(_)) => Some(Feature::Schemas),
                 Some(Kind::History(_)) => Some(Feature::Forks),
+                Some(Kind::Leaders(_)) => Some(Feature::StoredPurges),
             },
         }
     }
@@ -89,6 +90,7 @@ impl Intent {
             Intent::EnableGroups(groups) => Some(groups.feature()),
             Intent::ChangeSchemas(_) => Some(Feature::Schemas),
             Intent::ChangeHistory(_) => Some(Feature::Forks),
+            Intent::ChangeByLeaders(_) => Some(Feature::StoredPurges),
         }
     }
 }

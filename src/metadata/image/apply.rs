@@ -10,6 +10,7 @@ mod elections;
 mod groups;
 mod history;
 mod isr;
+mod leaders;
 #[cfg(test)]
 mod mirror_stories;
 mod mirrors;

@@ -48,6 +48,7 @@ impl Image {
     fn counted_bytes(&self) -> usize {
         self.replicas_on.values().map(OrdSet::len).sum::<usize>() * REPLICA_BYTES
             + self.tiers.partitions.len() * TIERED_PARTITION_BYTES
++ self.purges.0.len() * ENTRY_BYTES
             + self.schemas.schemas.len() * SCHEMA_BYTES
             + (self.schemas.subjects.len() + self.schemas.ids.len()) * SMALL_MAP_BYTES
             + self.schemas.settings.len() * ENTRY_BYTES

@@ -15,6 +15,7 @@ use super::root::Image;
 use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
 use crate::history::History;
 use crate::levels::{Feature, Level};
+use crate::purges::Purges;
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
 use crate::schemas::state::Schemas;
 use prost::Message;
@@ -35,6 +36,7 @@ const NOTES: u32 = 5;
 const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
 const HISTORY: u32 = 8;
+const PURGES: u32 = 12;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let mut body = Vec::new();
@@ -123,6 +125,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (RECOVERIES, image.recoveries.encode_to_vec()),
         (SCHEMAS, encode_schemas(&image.schemas)),
         (HISTORY, image.history.encode()),
+        (PURGES, image.purges.encode()),
     ];
     sections.retain(|(_, content)| !content.is_empty());
     sections
@@ -197,6 +200,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             }
             SCHEMAS => image.schemas = Arc::new(Schemas::decode(&read_bytes(from, bytes)?)?),
             HISTORY => image.history = History::decode(&read_bytes(from, bytes)?)?,
+            PURGES => image.purges = Purges::decode(&read_bytes(from, bytes)?)?,
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }
         previous = number;

@@ -9,6 +9,7 @@ use super::tiers::Tiers;
 use super::topics::{Partition, Topic};
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
 use crate::history::History;
+use crate::purges::Purges;
 use crate::schemas::state::Schemas;
 use highwater_ids::*;
 use highwater_proto::metadata::{Notes, Recoveries};
@@ -50,6 +51,8 @@ pub struct Image {
     pub schemas: Arc<Schemas>,
     #[serde(skip_serializing)]
     pub history: History,
+    #[serde(skip_serializing)]
+    pub purges: Purges,
     /// Index by name. Derived from `topics`, so it is not stored.
     #[serde(skip_serializing)]
     pub topic_ids: OrdMap<String, TopicId>,

@@ -23,7 +23,7 @@ impl Change<'_> {
         }
     }
 
-    fn is_led_in(&self, id: TopicPartition, epoch: i32) -> bool {
+    pub(super) fn is_led_in(&self, id: TopicPartition, epoch: i32) -> bool {
         self.image.partition(id).is_some_and(|partition| partition.leader_epoch.0 == epoch)
     }
 }

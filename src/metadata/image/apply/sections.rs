@@ -20,6 +20,7 @@ impl Change<'_> {
                 applied.map_err(|refusal| MetadataError::Invalid(refusal.to_string()))?;
             }
             Some(Kind::History(change)) => self.change_history(change),
+            Some(Kind::Leaders(change)) => self.change_by_leaders(&change),
             None => return Err(MetadataError::Invalid("the command is malformed".to_string())),
         }
         Ok(Answer::Done)

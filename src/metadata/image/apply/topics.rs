@@ -83,6 +83,7 @@ impl Change<'_> {
         for (number, partition) in (0..).zip(topic.partitions.iter()) {
             self.image.unindex_replicas(TopicPartition::new(id, number), &partition.replicas);
             self.image.history.forget(TopicPartition::new(id, number));
+            self.image.purges.0.remove(&TopicPartition::new(id, number));
         }
         let partitions = i32::try_from(topic.partitions.len()).expect("checked to fit when they were added");
         self.events.push(Event::TopicDeleted { topic: id, name: topic.name.clone(), partitions });

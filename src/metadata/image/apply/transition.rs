@@ -198,6 +198,18 @@ pub(crate) fn damaged(old: &Partition, broker: BrokerId, image: &Image) -> Optio
     Some(Decision { lost: vec![broker], begins_epoch: true, ..Decision::new(isr, leader) })
 }
 
+/// Decides after the leader could not open its log for now. It hands over like a damaged one, but stays eligible. The
+/// search begins behind it, so that two such replicas do not keep a third from leading.
+pub(crate) fn resigned(old: &Partition, image: &Image) -> Option<Decision> {
+    let (before, from_leader) = old.replicas.split_at(old.replicas.iter().position(|b| Some(*b) == old.leader)?);
+    let first = |of: &[BrokerId]| {
+        from_leader[1..].iter().chain(before).copied().find(|b| of.contains(b) && image.is_active(*b))
+    };
+    let others = old.isr.iter().copied().filter(|b| Some(*b) != old.leader).collect();
+    let in_sync = first(&old.isr).map(|leader| Decision::new(others, Some(leader)));
+    in_sync.or_else(|| first(&old.elr).map(|leader| Decision::new(vec![leader], Some(leader))))
+}
+
 /// Decides after `broker` lost its copy with a log folder. As [`damaged`], but if no other replica can take over, the
 /// partition has no leader (rule 11).
 pub(crate) fn lost(old: &Partition, broker: BrokerId, image: &Image) -> Option<Decision> {
