@@ -42,9 +42,10 @@ impl RecordByte {
         Some(RecordByte { path: path.to_path_buf(), position, original: bytes[position] })
     }
 
+    /// Flips two bits, because a start would correct one without a leader.
     fn flip(&self) {
         let file = fs::OpenOptions::new().write(true).open(&self.path).expect("a segment");
-        file.write_all_at(&[self.original ^ 4], self.position as u64).expect("flipped");
+        file.write_all_at(&[self.original ^ 12], self.position as u64).expect("flipped");
     }
 
     fn is_repaired(&self) -> bool {

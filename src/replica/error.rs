@@ -56,7 +56,7 @@ pub enum PartitionError {
     Damaged {
         from: Offset,
         to: Offset,
-        /// No other replica can take over, so the error does not pass by itself.
+        /// No other replica has the records, not even a stopped one. Only then may a reader skip them.
         alone: bool,
     },
 }

@@ -8,6 +8,8 @@ use highwater_ids::*;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::purges::{LeadersChange, Resignation};
+use highwater_metadata::share_state::key_of;
 use highwater_platform::{clock, random, threads};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -171,18 +173,40 @@ pub(super) async fn report_failed_opens(registry: Arc<PartitionRegistry>, report
         match registry.controller.submit(intent, ANSWER_TIMEOUT).await {
             Ok(IntentAnswer::Results(results)) => {
                 let is_last = Err(MetadataError::NoOtherReplica(broker).into());
-                let mut refused = part.iter().zip(&results).filter(|(_, result)| **result == is_last);
-                if let Some((report, _)) = refused.next() {
-                    logging::error!(
-                        partition = %report.partition, others = refused.count(),
-                        "its log cannot be opened, and no other replica can take over yet; remove the cause that an \
-                         earlier line names, or start the brokers of other replicas"
-                    );
-                }
+                let refused = part.iter().zip(&results).filter(|(_, result)| **result == is_last);
+                log_unserved(refused.map(|(report, _)| report));
             }
             Ok(other) => logging::warn!(?other, "the controller refused all reports of unopened logs; trying again"),
             Err(error) => logging::warn!(%error, "unopened logs could not be reported to the controller; trying again"),
         }
+    }
+}
+
+/// Hands over partitions whose logs cannot be opened for now. Their replicas here stay eligible.
+pub(super) async fn resign(registry: Arc<PartitionRegistry>, led: Vec<DamageReport>) {
+    for part in led.chunks(REPORTS_MAX) {
+        let resignation =
+            |it: &DamageReport| Resignation { partition: Some(key_of(it.partition)), leader_epoch: it.leader_epoch.0 };
+        let change = LeadersChange { resignations: part.iter().map(resignation).collect(), purges: Vec::new() };
+        if let Err(error) = registry.controller.submit(change.into(), ANSWER_TIMEOUT).await {
+            logging::warn!(%error, "unopened logs could not be reported to the controller; trying again");
+            return;
+        }
+        let image = registry.quorum.image();
+        log_unserved(
+            part.iter()
+                .filter(|it| image.partition(it.partition).is_some_and(|view| view.leader_epoch == it.leader_epoch)),
+        );
+    }
+}
+
+fn log_unserved<'a>(mut reports: impl Iterator<Item = &'a DamageReport>) {
+    if let Some(report) = reports.next() {
+        logging::error!(
+            partition = %report.partition, others = reports.count(),
+            "its log cannot be opened, and no other replica can take over yet; remove the cause that an earlier line \
+             names, or start the brokers of other replicas"
+        );
     }
 }
 
@@ -350,8 +374,16 @@ mod tests {
     async fn a_damaged_replica_without_others_serves_its_intact_records() {
         let refusal = IntentError::Metadata(MetadataError::NoOtherReplica(BrokerId(1)));
         let (one, _controller, task) = damaged(Err(refusal)).await;
-        let alone = || matches!(one.consume(1), Err(PartitionError::Damaged { alone: true, .. }));
-        until("the controller's answer is known", alone).await;
+        let is_lost = || {
+            one.partition.on_damage_answer(&Err(MetadataError::NoOtherReplica(BrokerId(1)).into()));
+            matches!(one.consume(1), Err(PartitionError::Damaged { alone: true, .. }))
+        };
+        until("the damage is known", || matches!(one.consume(1), Err(PartitionError::Damaged { .. }))).await;
+        for broker in [2, 3] {
+            assert!(!is_lost(), "broker {broker} may have the record");
+            one.partition.read(&crate::testing::first_fetch(broker, i64::MAX, 0)).unwrap();
+        }
+        assert!(is_lost());
         assert!(!one.consume(0).unwrap().is_empty());
         assert_eq!(one.end(), 3);
         task.abort();

@@ -50,7 +50,7 @@ pub struct LocalPartitionsParts {
 /// A handle to all partitions of this node. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalPartitions {
-    registry: Arc<PartitionRegistry>,
+    pub(crate) registry: Arc<PartitionRegistry>,
     /// Taken by `run`.
     receivers: Arc<Mutex<Option<TaskReceivers>>>,
     /// Locked while a survey has the logs open.

@@ -43,6 +43,7 @@ pub(crate) mod mirror;
 mod nearby;
 mod offsets;
 pub mod pacing;
+mod purge;
 pub mod read;
 mod recovery_point;
 mod repair;

@@ -16,7 +16,7 @@ use self::opening::{Job, Opened, Opener};
 use self::role_changes::apply_all;
 use super::fetch::fetchers::Fetchers;
 use super::folder_watch::report_lost;
-use super::integrity::report_failed_opens;
+use super::integrity::{report_failed_opens, resign};
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::status::RoleSnapshot;
@@ -25,6 +25,7 @@ use highwater_ids::*;
 use highwater_metadata::command::DamageReport;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::update::{Update, Updates};
 use highwater_platform::{clock, threads};
 use std::collections::{BTreeMap, BTreeSet};
@@ -292,12 +293,12 @@ impl Reconciler {
     /// them.
     fn retry_failed_opens(&mut self) {
         while self.reports.try_join_next().is_some() {}
-        let (mut to_open, mut reports) = (Vec::new(), Vec::new());
+        let (mut to_open, mut reports, mut led) = (Vec::new(), Vec::new(), Vec::new());
         for (id, due) in self.failed.take_due(clock::now()) {
             match due {
                 Due::Open => {
                     if self.image.partition(id).is_some_and(|view| view.leader == Some(self.registry.node.broker)) {
-                        reports.extend(self.report_of(id));
+                        led.extend(self.report_of(id));
                     }
                     if self.opening.insert(id) {
                         to_open.push(id);
@@ -307,6 +308,11 @@ impl Reconciler {
             }
         }
         self.open(to_open);
+        if self.image.allows(Feature::Resignations) {
+            self.reports.spawn(resign(self.registry.clone(), led));
+        } else {
+            reports.extend(led);
+        }
         let is_lost = |report: &DamageReport| self.registry.folders.is_replica_offline(report.partition);
         let (lost, reports): (Vec<_>, Vec<_>) = reports.into_iter().partition(is_lost);
         self.reports.spawn(report_lost(self.registry.clone(), lost));

@@ -9,8 +9,10 @@ use super::request::ReadRequest;
 use super::watcher::Watcher;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_log::partition::reader::Remaining;
+use highwater_log::partition::self_repair::is_blank;
 use highwater_platform::disk::Reach;
 use highwater_platform::threads;
+use highwater_records::batch::batches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,6 +140,14 @@ impl<S: Replayed> Replay<S> {
     }
 
     fn take(&mut self, chunk: &[u8]) -> Result<Offset, ReplayError> {
+        let chunk = match batches(chunk).map_while(Result::ok).find(|batch| is_blank(&batch.header)) {
+            Some(blank) if blank.position == 0 => {
+                self.state.skip_to(blank.header.end_offset());
+                return Ok(blank.header.end_offset());
+            }
+            Some(blank) => &chunk[..blank.position],
+            None => chunk,
+        };
         let Some(after) = self.state.take(self.next, chunk).filter(|after| *after > self.next) else {
             self.partition.suspect(self.next);
             return Err(ReplayError::Unreadable(self.next));

@@ -38,17 +38,17 @@ pub(super) fn id() -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(9)), 0)
 }
 
-/// Flips a bit on the disk, in the records or the header of the batch that holds `offset`.
+/// Flips two bits on the disk, in the records or the header of the batch that holds `offset`. One could be corrected.
 pub(super) fn flip(partition: &Partition, offset: i64, header: bool) {
-    flip_at(partition, offset, |size| if header { 16 } else { size - 3 });
+    flip_at(partition, offset, 3, |size| if header { 16 } else { size - 3 });
 }
 
 /// Flips a bit of the leader epoch, which no CRC covers.
 pub(super) fn flip_epoch(partition: &Partition, offset: i64) {
-    flip_at(partition, offset, |_| 13);
+    flip_at(partition, offset, 1, |_| 13);
 }
 
-fn flip_at(partition: &Partition, offset: i64, place: impl Fn(usize) -> usize) {
+fn flip_at(partition: &Partition, offset: i64, bits: u8, place: impl Fn(usize) -> usize) {
     let folder = partition.lock_state().log.as_ref().expect("it runs").folder().to_path_buf();
     for entry in disk::list(&folder).unwrap().into_iter().filter(|e| e.name.ends_with(".log")) {
         let path = folder.join(entry.name);
@@ -56,7 +56,7 @@ fn flip_at(partition: &Partition, offset: i64, place: impl Fn(usize) -> usize) {
         for at in batches(&bytes).map_while(Result::ok) {
             if at.header.base_offset.0 <= offset && offset <= at.header.last_offset().0 {
                 let position = at.position + place(at.size);
-                File::open(&path).unwrap().write_at(&[bytes[position] ^ 1], position as u64).unwrap();
+                File::open(&path).unwrap().write_at(&[bytes[position] ^ bits], position as u64).unwrap();
                 return;
             }
         }
@@ -310,6 +310,16 @@ pub fn marker(producer: i64, outcome: Outcome) -> TransactionMarker {
         coordinator_epoch: 0,
         has_new_epoch: false,
         decision: None,
+    }
+}
+
+/// Appends a marker. An abort is on the leader's disk afterwards, because it counts only then.
+pub fn end_transaction(leader: &Partition, producer: i64, outcome: Outcome) {
+    let end = leader.append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap().appended.end_offset;
+    let deadline = clock::now() + std::time::Duration::from_secs(30);
+    while outcome == Outcome::Abort && !leader.has_synced(end) {
+        assert!(clock::now() < deadline, "the marker is synced");
+        highwater_platform::threads::sleep(std::time::Duration::from_millis(1));
     }
 }
 

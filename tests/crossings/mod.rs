@@ -1,4 +1,5 @@
 //! Stories in which two features meet, such as a recovery and a link.
 
 mod forming;
+mod replicas;
 mod table;

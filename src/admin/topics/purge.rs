@@ -71,16 +71,17 @@ async fn here(
     before: Option<i64>,
 ) -> Result<Vec<PurgeResult>, String> {
     let (local, deadline) = (parts.local_partitions.clone(), clock::now() + REPLICAS_WAIT);
-    // Each log start is written to the disk.
-    let begun = threads::spawn_blocking(move || {
-        let begin = |number| (number, Deletion::begin(&local, &topic, number, before.map(Offset)));
-        numbers.into_iter().map(begin).collect::<Vec<_>>()
+    // Each partition is locked.
+    let planned = threads::spawn_blocking(move || {
+        let plan = |number| (number, Deletion::plan(&local, &topic, number, before.map(Offset)));
+        numbers.into_iter().map(plan).collect::<Vec<_>>()
     });
-    let mut deletions = begun.await.map_err(|_| "the partition's leader is stopping; retry")?;
+    let mut deletions = planned.await.map_err(|_| "the partition's leader is stopping; retry")?;
     let pending = deletions.iter_mut().map(|(_, deletion)| deletion).collect();
-    deletion::wait_for_replicas(&parts.quorum, pending, deadline).await;
+    deletion::carry_out(&parts.local_partitions, pending, deadline).await;
     let result = |(partition, deletion)| match deletion {
         Deletion::Deleted(Offset(start)) => PurgeResult { partition, log_start: Some(start), refused: None },
+        Deletion::Planned(..) => refused(partition, "the controller has not confirmed the purge; retry".into()),
         Deletion::Waiting { .. } => {
             refused(partition, "the leader has deleted the records, but a live follower has not yet".into())
         }

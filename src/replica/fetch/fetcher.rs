@@ -85,8 +85,6 @@ enum Disconnect {
 pub(crate) struct Fetcher {
     node: Arc<ReplicaContext>,
     leader: BrokerId,
-    /// Whether the topics are synced. A fetch then waits for the flush of the records that the previous one brought.
-    synced: bool,
     lane: u8,
     mailbox: Arc<Mailbox>,
     compacted: broadcast::Receiver<TopicPartition>,
@@ -108,7 +106,6 @@ impl Fetcher {
             answer_bytes_max,
             node,
             leader: key.leader,
-            synced: key.is_synced,
             lane: key.lane,
             mailbox,
             followed: BTreeMap::new(),
@@ -298,30 +295,28 @@ impl Fetcher {
         next.map_or(most, |next| next.max(Duration::from_millis(1)).min(most))
     }
 
-    /// Returns where the changed partitions go on. In synced topics their logs are flushed first.
+    /// Returns where the changed partitions go on. Logs that must be durable are flushed first.
     async fn positions(&mut self, session: &mut FetchSession) -> Vec<(TopicPartition, Position)> {
         let mut positions = self.current_positions(session);
-        if self.synced {
-            let dirty: Vec<Arc<Partition>> = positions
-                .iter()
-                .filter(|(_, position)| position.needs_flush)
-                .filter_map(|(id, _)| self.followed.get(id).map(|f| f.partition.clone()))
-                .collect();
-            if !dirty.is_empty() {
-                sync_all(&self.node.flusher, dirty).await;
-                self.changed = positions.into_iter().map(|(id, _)| id).collect();
-                positions = self.current_positions(session);
-                // A log that is not durable after a flush went offline. A fetch would ack records that are not on the
-                // disk.
-                positions.retain(|(id, position)| {
-                    if position.needs_flush {
-                        logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
-                        self.postponed.insert(*id, clock::now() + RETRY_MAX);
-                        session.remove(*id);
-                    }
-                    !position.needs_flush
-                });
-            }
+        let dirty: Vec<Arc<Partition>> = positions
+            .iter()
+            .filter(|(_, position)| position.needs_flush)
+            .filter_map(|(id, _)| self.followed.get(id).map(|f| f.partition.clone()))
+            .collect();
+        if !dirty.is_empty() {
+            sync_all(&self.node.flusher, dirty).await;
+            self.changed = positions.into_iter().map(|(id, _)| id).collect();
+            positions = self.current_positions(session);
+            // A log that is not durable after a flush went offline. A fetch would ack records that are not on the
+            // disk.
+            positions.retain(|(id, position)| {
+                if position.needs_flush {
+                    logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
+                    self.postponed.insert(*id, clock::now() + RETRY_MAX);
+                    session.remove(*id);
+                }
+                !position.needs_flush
+            });
         }
         positions
     }

@@ -12,6 +12,11 @@ impl LeaderState {
         self.others.iter().map(|follower| follower.clean_end).fold(own, Offset::min)
     }
 
+    /// Returns whether a follower outside the ISR has an empty log that begins above `start`.
+    pub(crate) fn is_empty_above(&self, fetch: &FollowerFetch, start: Offset) -> bool {
+        fetch.end == fetch.log_start && fetch.log_start > start && !self.is_waited_for(fetch.broker)
+    }
+
     /// Returns whether a follower may hold deleted values whose tombstones this leader has removed, up to
     /// `removed_tombstones_end`. The leader waits for all replicas before it does that. So this replica was none at that
     /// time, and has come back with its old log.

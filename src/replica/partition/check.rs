@@ -10,6 +10,7 @@ use highwater_log::damage::Damage;
 use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
 use highwater_metadata::command::{DamageReport, MetadataError};
+use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::intent::IntentError;
 use highwater_platform::{clock, simulated};
 use std::ops::Range;
@@ -82,6 +83,11 @@ impl Partition {
         if (damage.from >= log.log_end() && !damage.is_cut()) || log.damage().is_some() {
             return;
         }
+        if matches!(log.trim_stray_bytes(&damage), Ok(true)) {
+            logging::warn!(partition = ?self, end = %damage.from, "removed stray bytes behind a segment's last batch");
+            actions.flush = true;
+            return;
+        }
         logging::error!(
             partition = ?self, from = %damage.from, to = %damage.to, reason = damage.reason,
             "records on this disk are damaged: this replica leaves the ISR and fetches them again from another one; \
@@ -123,10 +129,16 @@ impl Partition {
     /// replica is in sync. Any other error means that an epoch has changed, which the next report takes into account.
     pub(crate) fn on_damage_answer(&self, answer: &Result<(), IntentError>) -> bool {
         let is_refused = matches!(answer, Err(IntentError::Metadata(MetadataError::NoOtherReplica(_))));
+        let image = self.node.image.load();
+        let replicas = image.partition(self.id).into_iter().flat_map(|view| view.replicas.iter().copied());
+        let others = Vec::from_iter(replicas.filter(|id| *id != self.node.broker && image.brokers.contains_key(id)));
         self.update(|state, actions| {
             if is_refused {
                 let leads = state.role.is_leader();
-                state.repair(self, actions, |repair| repair.go_on_alone(leads));
+                state.repair(self, actions, |repair| repair.go_on_alone(leads, others));
+                if leads && is_internal(&self.topic) {
+                    state.repair(self, actions, |repair| repair.give_up_lost_state());
+                }
             } else if answer.is_ok() {
                 state.integrity.release_ready();
             }

@@ -23,27 +23,23 @@ const INTERNAL_SEGMENT_BYTES_MIN: u64 = 1 << 20;
 impl Partition {
     /// Hides all records below `offset`, which is at most the high watermark. Returns the new log start.
     pub fn delete_records(&self, offset: Offset) -> Result<Offset, PartitionError> {
-        self.delete(Some(offset))
+        self.delete(Some(offset), LeaderEpoch::NONE)
     }
 
-    /// Like [`delete_records`](Partition::delete_records), up to the high watermark.
-    pub(crate) fn delete_replicated_records(&self) -> Result<Offset, PartitionError> {
-        self.delete(None)
-    }
-
-    fn delete(&self, offset: Option<Offset>) -> Result<Offset, PartitionError> {
-        let checked = deletable(&self.state.lock(), offset)?;
+    /// Like [`delete_records`](Partition::delete_records), but only in `epoch`. `None` stands for the high watermark.
+    pub(crate) fn delete(&self, offset: Option<Offset>, epoch: LeaderEpoch) -> Result<Offset, PartitionError> {
+        let checked = deletable(&self.state.lock(), offset, epoch)?;
         if self.change_tier(|tier| tier.raise_start(checked)) {
             return Ok(checked);
         }
         let rising = {
             let guard = self.state.lock();
-            guard.hosted_log()?.pending_log_start(deletable(&guard, offset)?)
+            guard.hosted_log()?.pending_log_start(deletable(&guard, offset, epoch)?)
         };
         // This waits for the disk, so the lock is not held. An error occurs again below.
         let _ = rising.note();
         self.update(|state, actions| {
-            let offset = deletable(state, offset)?;
+            let offset = deletable(state, offset, epoch)?;
             if let Some(tier) = &mut state.tier {
                 // The topic has become tiered since the check above.
                 tier.raise_start(offset);
@@ -75,6 +71,7 @@ impl Partition {
     /// Removes expired segments and returns the bytes freed. The leader of a tiered partition then has the topic's
     /// retention applied to the bucket too.
     pub(crate) fn apply_retention(&self, now_ms: i64) -> io::Result<u64> {
+        self.finish_late_purge();
         self.change_tier(|tier| tier.ask_for_retention());
         self.apply_local_retention(now_ms, Offset::ZERO)
     }
@@ -190,8 +187,14 @@ fn tombstones_needed_from(state: &PartitionState, log: &PartitionLog) -> Offset 
 }
 
 /// The offset up to which the leader may delete. `None` asks for everything below the high watermark.
-fn deletable(state: &PartitionState, offset: Option<Offset>) -> Result<Offset, PartitionError> {
-    let (log, leader) = state.leading(LeaderEpoch::NONE)?;
+pub(super) fn deletable(
+    state: &PartitionState,
+    offset: Option<Offset>,
+    epoch: LeaderEpoch,
+) -> Result<Offset, PartitionError> {
+    let log = state.hosted_log()?;
+    // The client has named no epoch, so it only needs to look for the leader again.
+    let leader = state.role.leading(epoch).map_err(|_| PartitionError::NotLeader(state.role.hint()))?;
     let end = state.watermarks.high();
     // Right after an election the high watermark may be below the one that clients were told of before.
     if !leader.knows_high_watermark() && offset.is_none_or(|offset| offset > end) {
@@ -223,7 +226,7 @@ mod tests {
         three.catch_up(&one).await;
         let watcher = Watcher::of_deletion();
         one.partition.watch(&watcher, 7);
-        assert_eq!(one.partition.delete_replicated_records().unwrap(), Offset(2));
+        assert_eq!(one.partition.delete(None, LeaderEpoch::NONE).unwrap(), Offset(2));
         assert_eq!(one.partition.low_watermark().unwrap(), Offset(0));
         // The first fetch brings the new start, the second one tells the leader so.
         two.fetch(&one).await.unwrap();
@@ -248,7 +251,7 @@ mod tests {
         let next = image(2, &[2, 3], 1, 1, None);
         two.show(&next);
         three.show(&next);
-        for deleted in [two.partition.delete_records(Offset(1)), two.partition.delete_replicated_records()] {
+        for deleted in [two.partition.delete_records(Offset(1)), two.partition.delete(None, LeaderEpoch::NONE)] {
             assert!(matches!(deleted, Err(PartitionError::OffsetNotAvailable)), "{deleted:?}");
         }
         three.catch_up(&two).await;
@@ -264,7 +267,7 @@ mod tests {
         three.catch_up(&one).await;
         two.fetch(&one).await.unwrap();
         one.show(&image(1, &[1, 2], 0, 1, None));
-        assert_eq!(one.partition.delete_replicated_records().unwrap(), Offset(1));
+        assert_eq!(one.partition.delete(None, LeaderEpoch::NONE).unwrap(), Offset(1));
         three.fetch(&one).await.unwrap();
         assert!(one.proposals.recv().now_or_never().is_none(), "broker 3 still has the deleted record");
         assert_eq!(three.partition.status().log_start, Offset(1));

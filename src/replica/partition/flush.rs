@@ -116,7 +116,7 @@ impl Partition {
             None => Err(MoveError::Cancelled),
             Some(log) if copy.bytes_behind(&log.layout()) > SWITCH_BYTES_MAX => Ok(false),
             Some(log) => {
-                let switched = folders.switch(log, copy);
+                let switched = folders.switch(log, copy, state.watermarks.high());
                 self.flusher_number.store(self.node.flusher.number_for(log), Ordering::Relaxed);
                 // The switch has made all records durable.
                 state.on_synced(&mut actions);

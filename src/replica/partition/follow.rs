@@ -49,7 +49,7 @@ impl Partition {
                 offset,
                 last_fetched_epoch: epoch_before(log, offset),
                 log_start: log.log_start(),
-                needs_flush: state.flushing.durability() == Durability::Sync && !is_durable,
+                needs_flush: !is_durable && state.flushing.must_sync(log),
                 refused: state.refused,
                 fills: fill_start.is_some(),
                 compaction: FollowerCompaction { clean_end, deletions_end },
@@ -115,6 +115,7 @@ impl Partition {
                 let end = log.log_end();
                 log.expect_compacted(&batches, &fetched.compaction)?;
                 log.set_write_path(state.flushing.write_path_of_follower());
+                state.flushing.expect_aborts(log, &batches);
                 log.append_as_follower(&batches, now_ms)?;
                 if end < fetched.high_watermark {
                     log.forget_copied_producers(end, fetched.compaction.producers_start);
@@ -246,7 +247,8 @@ impl Partition {
             }
             logging::warn!(
                 partition = ?self, from = %log.log_start(), to = %log.log_end(),
-                "this copy missed deletions of a compacted topic, so it is emptied and copied again from the leader"
+                "this copy missed deletions of a compacted topic, or begins too late after an unclean election, so it \
+                 is emptied and copied again from the leader"
             );
             log.restart_at(leader_start)?;
             state.watermarks.fit(log);

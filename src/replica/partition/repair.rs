@@ -29,6 +29,7 @@ use highwater_log::partition::patch::PatchOutcome;
 use highwater_platform::clock;
 use highwater_records::validate::ValidBatches;
 use std::fmt::Debug;
+use std::ops::Range;
 
 /// The parts of a partition that one step of a repair may change. `PartitionState::repair` lends them.
 pub(super) struct Repair<'a> {
@@ -46,7 +47,7 @@ impl Repair<'_> {
     ///
     /// If the log holds a later epoch, that epoch is damaged, because no leader ever had it. One of the other replicas
     /// in the ISR or the ELR must then lead, and the records are fetched again from it. If there is no other, the
-    /// records stay and are given the epoch that leads now.
+    /// records stay, and get their former epoch or else the one that leads now.
     pub(crate) fn prepare_to_lead(self, newest: LeaderEpoch) -> bool {
         let Repair { partition, log, integrity, actions, .. } = self;
         if let Some((epoch, from)) = log.latest_epoch().filter(|(epoch, _)| *epoch > newest) {
@@ -65,13 +66,14 @@ impl Repair<'_> {
             }
             logging::error!(
                 ?partition, %from, reason,
-                "records on this disk are damaged, and no other replica has them: they get the current leader epoch, \
+                "records on this disk are damaged, and no other replica has them: they get a valid leader epoch, \
                  and are served; check the disk"
             );
-            if let Err(error) = log.lower_leader_epochs_to(newest) {
+            let former = former_epoch(epoch, log.epoch_at(from + -1).unwrap_or(LeaderEpoch(0))..newest);
+            if let Err(error) = log.lower_leader_epochs_to(former.unwrap_or(newest)) {
                 logging::error!(
                     ?partition, %error,
-                    "the damaged records could not get the current leader epoch, so this replica does not lead"
+                    "the damaged records could not get a valid leader epoch, so this replica does not lead"
                 );
                 return false;
             }
@@ -79,21 +81,26 @@ impl Repair<'_> {
         // The controller chose this replica although a recovery has cut off damaged records. New records take their
         // place. An older image would not justify this, because the controller had not heard of the loss then.
         if log.damage().is_some_and(Damage::is_cut) {
+            // A log that opens late may be elected before its loss is known.
+            if !integrity.is_only_copy() {
+                integrity.on_damage(newest, actions);
+                return false;
+            }
             log.forget_damage();
         }
         true
     }
 
     /// Goes on with the damage, because the controller knows no other replica that is in sync.
-    pub(crate) fn go_on_alone(self, leads: bool) {
+    pub(crate) fn go_on_alone(self, leads: bool, others: Vec<BrokerId>) {
         let Repair { partition, log, integrity, actions, .. } = self;
-        let first = integrity.on_refusal();
+        let first = integrity.on_refusal(others);
         // A replica that does not lead waits for a leader from which it can fetch the damaged records. A leader has
         // given up those that it lost.
         let from = log.damage().map(|damage| damage.from);
-        let waits = !leads && from.is_some_and(|from| from < log.log_end());
+        let waits = !leads && from.is_some_and(|from| from < log.log_end() || !integrity.is_only_copy());
         let is_cut = !waits && log.damage().is_some_and(Damage::is_cut);
-        if first && waits {
+        if first && waits && !integrity.is_only_copy() {
             logging::error!(
                 ?partition,
                 ?from,
@@ -106,14 +113,16 @@ impl Repair<'_> {
                 ?partition,
                 ?from,
                 is_cut,
+                awaited_brokers = ?Vec::from_iter(integrity.awaited().iter().map(|broker| broker.0)),
                 "ACKNOWLEDGED RECORDS ARE DAMAGED, and no other in-sync replica has them: reads of them fail, and all \
-                 other records are served; start the brokers of the other replicas, or delete the damaged records"
+                 other records are served; coordinators wait for the awaited brokers, so start those, or give them up \
+                 with `highwater broker remove ID --force`; if none is awaited, delete the damaged records"
             );
         }
         if is_cut {
             // No damaged record is left in this log, and new records take the place of the lost ones.
             log.forget_damage();
-        } else if integrity.is_only_copy() {
+        } else if integrity.is_only_copy() || integrity.is_beyond_repair() {
             // No other replica is in the ISR or the ELR, so none can come back with the right leader epoch.
             match log.repair_leader_epochs() {
                 Ok(false) => {}
@@ -133,6 +142,40 @@ impl Repair<'_> {
         integrity.release_ready();
     }
 
+    /// Overwrites damaged records of an internal topic that no replica has. Nobody can purge such a topic, and its
+    /// followers would never get past the damage.
+    pub(crate) fn give_up_lost_state(mut self) {
+        if !self.integrity.is_beyond_repair() || self.correct_flipped_bit() {
+            return;
+        }
+        let partition = self.partition;
+        match self.log.blank_damage() {
+            Ok(Some(lost)) => {
+                logging::error!(
+                    ?partition, from = %lost.start, to = %lost.end,
+                    "gave up damaged records of a coordinator, because no replica has intact copies; check the offsets \
+                     of your groups"
+                );
+                self.actions.flush = true;
+            }
+            Ok(None) => {}
+            Err(error) => logging::error!(?partition, %error, "cannot overwrite the damaged records; check the disk"),
+        }
+    }
+
+    /// Returns whether the damage was one flipped bit, which is corrected now.
+    fn correct_flipped_bit(&mut self) -> bool {
+        let Some(offsets) = self.log.damage().map(|damage| damage.from..damage.to) else { return false };
+        let is_corrected = matches!(self.log.correct_flipped_bit(), Ok(true));
+        if is_corrected {
+            logging::warn!(partition = ?self.partition, from = %offsets.start, "corrected a flipped bit; test the disk");
+            self.integrity.release_ready();
+            self.integrity.check(offsets, clock::now(), self.actions);
+            self.actions.flush = true;
+        }
+        is_corrected
+    }
+
     /// Returns the offset from which a follower fills its damage. If there is nothing to fill, it cuts the damage off.
     pub(crate) fn begin(self) -> Result<Option<Offset>, FollowError> {
         match fill_start(self.log) {
@@ -150,7 +193,7 @@ impl Repair<'_> {
     ///
     /// `asked` is the offset of the newest fetch. Returns true if the next fetch begins elsewhere.
     pub(crate) fn fill(
-        self,
+        mut self,
         batches: Option<&ValidBatches>,
         asked: Offset,
         gaps_end: Offset,
@@ -177,6 +220,9 @@ impl Repair<'_> {
                 // In synced topics the next fetch waits for this flush.
                 self.actions.flush = true;
             }
+            // A cut would empty a compacted log, which may have the last good copy of other records.
+            PatchOutcome::DoesNotFit(_)
+                if damage.from < gaps_end.max(self.log.compaction().gaps_end) && self.correct_flipped_bit() => {}
             PatchOutcome::DoesNotFit(why) => {
                 logging::warn!(
                     partition = ?self.partition, why,
@@ -220,6 +266,13 @@ impl Repair<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the epoch from which one flipped bit leads to `damaged`, if only one of the `possible` epochs does. Replicas
+/// that return with that epoch then still agree with this log.
+fn former_epoch(damaged: LeaderEpoch, possible: Range<LeaderEpoch>) -> Option<LeaderEpoch> {
+    let mut epochs = (0..31).map(|bit| LeaderEpoch(damaged.0 ^ (1 << bit))).filter(|epoch| possible.contains(epoch));
+    epochs.next().filter(|_| epochs.next().is_none())
 }
 
 #[cfg(test)]

@@ -45,6 +45,7 @@ impl Partition {
                 state.watermarks.apply(leader.on_image_change(view, min_isr, now), actions);
                 actions.needs_tick = leader.needs_tick();
             } else if leads && self.prepare_to_lead(state, image, actions) {
+                self.repeat_purges(state, image);
                 self.lead(state, view, min_isr, now, actions);
             } else {
                 // The consumers of a replica that fell out of sync must go elsewhere, so they are woken too.

@@ -170,6 +170,9 @@ fn append_marker(
     let content = Marker { outcome: marker.outcome, coordinator_epoch: marker.coordinator_epoch };
     let batch = marker_batch(marker.producer, marker.producer_epoch, content, clock::wall_ms());
     let batch = batch.and_then(ValidBatches::from_broker).map_err(AppendError::from)?;
+    if let Some(log) = &state.log {
+        state.flushing.expect_aborts(log, &batch);
+    }
     let outcome = state.append(&batch, -1, epoch, Origin::Marker, actions)?;
     if let Some(log) = &mut state.log {
         log.note_marker(marker);

@@ -141,10 +141,9 @@ fn open_one(
     idle_producers::make_room(pool(Share::Producers), expire);
     let image = node.image.load_full();
     let high_watermark = job.known.max(job.recovered_end.min(log.log_end()));
-    // Decided here, because a new leader may cut its log.
-    let lost_end = if log.log_end() < job.known { job.known } else { Offset::ZERO };
     let partition = Partition::new(node, queues, job.id, job.topic.clone(), log, high_watermark, &job.config);
+    // This comes first, because a log that has lost records must not lead in place of one that has them.
+    partition.note_damage_at_opening(job.known);
     partition.apply(&image, clock::now());
-    partition.note_damage_at_opening(lost_end);
     Ok(partition)
 }

@@ -54,7 +54,7 @@ fn compare_partition(
         topic.internal || topic.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     let is_tiered = partition.remote_bytes.is_some();
     let has_own_start = is_tiered || topic.configs.get("retention.bytes").is_some_and(|bytes| bytes != "-1");
-    // A replica keeps a purge that the present leader has missed, as in Kafka.
+    // In a mirror, and below feature level 6, a replica keeps a purge that the present leader has missed.
     let purged = cluster.purged.borrow().get(&(topic.name.clone(), partition.partition)).copied().unwrap_or(0);
     let mut first: Option<(i32, Log)> = None;
     for id in replicas {

@@ -10,7 +10,7 @@ use highwater_ids::*;
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_platform::clock;
 use highwater_records::control::Outcome::{self, Abort, Commit};
-use highwater_replica::testing::{Alone, alone, marker};
+use highwater_replica::testing::{Alone, alone, end_transaction};
 use proptest::prelude::*;
 
 const UNSTABLE: Result<Option<i64>, GroupError> = Err(GroupError::UnstableOffset);
@@ -40,7 +40,7 @@ impl World {
     }
 
     async fn end(&self, producer: i64, outcome: Outcome) {
-        self.log.partition.append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
+        end_transaction(&self.log.partition, producer, outcome);
         self.stage.groups.wait_for_markers("g").await.unwrap();
     }
 }

@@ -36,11 +36,11 @@ pub(crate) async fn delete(
 ) -> DeleteRecordsResponse {
     let deadline = clock::now() + timeout(request.timeout_ms);
     let services = context.services.clone();
-    // Each log start is written to the disk, and one request may name thousands.
-    match threads::spawn_blocking(move || delete_here(&services, &request)).await {
+    // Each partition is locked, and one request may name thousands.
+    match threads::spawn_blocking(move || plan_rows(&services, &request)).await {
         Ok(mut rows) => {
             let deletions = rows.iter_mut().map(|row| &mut row.state).collect();
-            deletion::wait_for_replicas(&context.services.quorum, deletions, deadline).await;
+            deletion::carry_out(&context.services.local_partitions, deletions, deadline).await;
             answer(rows)
         }
         // The node is stopping.
@@ -48,7 +48,7 @@ pub(crate) async fn delete(
     }
 }
 
-fn delete_here(services: &Services, request: &DeleteRecordsRequest) -> Vec<Row> {
+fn plan_rows(services: &Services, request: &DeleteRecordsRequest) -> Vec<Row> {
     // If a partition is named twice, the last offset counts, as in Kafka.
     let mut asked: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in &request.topics {
@@ -63,7 +63,7 @@ fn delete_here(services: &Services, request: &DeleteRecordsRequest) -> Vec<Row> 
         for (number, offset) in partitions {
             let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
             let state = match deletable {
-                Ok(found) => Deletion::begin(&services.local_partitions, found, number, before),
+                Ok(found) => Deletion::plan(&services.local_partitions, found, number, before),
                 Err(refusal) => Deletion::Failed(refusal.into()),
             };
             rows.push(Row { topic: topic.clone(), number, state });
@@ -88,6 +88,7 @@ fn answer(rows: Vec<Row>) -> DeleteRecordsResponse {
         let (error_code, low_watermark) = match row.state {
             Deletion::Deleted(low_watermark) => (0, low_watermark.0),
             Deletion::Waiting { low_watermark, .. } => (Code::RequestTimedOut.code(), low_watermark.0),
+            Deletion::Planned(..) => (Code::RequestTimedOut.code(), UNKNOWN),
             Deletion::Failed(error) => (code(&error).code(), UNKNOWN),
         };
         let partition = DeleteRecordsPartitionResult::default()

@@ -178,7 +178,7 @@ async fn followers_tell_that_deleted_records_are_gone_from_them_too() {
     answer(appended.wait).await.unwrap();
     let watcher = Watcher::of_deletion();
     leader.watch(&watcher, 0);
-    assert_eq!(leader.delete_replicated_records().unwrap(), Offset(1));
+    assert_eq!(leader.delete(None, LeaderEpoch::NONE).unwrap(), Offset(1));
     // Nothing else in this partition would make the followers fetch it again.
     let told = tokio::time::timeout(Duration::from_secs(10), async {
         while leader.low_watermark().unwrap() < Offset(1) {

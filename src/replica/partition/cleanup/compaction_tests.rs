@@ -3,7 +3,7 @@
 //! and each transaction has the same outcome on all of them.
 
 use super::*;
-use crate::testing::{Replica, id, image, marker};
+use crate::testing::{Replica, end_transaction, id, image};
 use highwater_config::topic::Durability;
 use highwater_metadata::image::Image;
 use highwater_platform::disk::Reach;
@@ -128,7 +128,7 @@ impl World {
     }
 
     async fn end(&mut self, producer: i64, outcome: Outcome) {
-        self.replicas[self.leader].partition.append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
+        end_transaction(&self.replicas[self.leader].partition, producer, outcome);
         self.written.retain_mut(|one| one.open.take_if(|id| *id == producer).is_none() || outcome == Outcome::Commit);
         self.replicate().await;
     }

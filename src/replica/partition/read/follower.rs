@@ -50,7 +50,7 @@ impl Partition {
                 return Err(PartitionError::MovedToBucket { local_start });
             }
             in_range(offset, log)?;
-            if self.has_missed_deletions(state, &image, &fetch, follower) {
+            if self.must_copy_again(state, &image, &fetch, follower) {
                 let diverging = Some((follower.last_fetched_epoch, log.log_start()));
                 let compaction = LeaderCompaction { must_restart: true, ..LeaderCompaction::default() };
                 return Ok((ReadOutcome { diverging, compaction, ..state.watermarks.outcome(log) }, None));
@@ -58,6 +58,9 @@ impl Partition {
 
             self.note_progress(state, &image, fetch, now, actions);
 
+            if let Some(damage) = state.log.as_ref().and_then(PartitionLog::damage) {
+                state.integrity.on_follower_fetch(damage, follower.broker, offset, follower.fills);
+            }
             // The read ends before damaged records, because the follower would ack them. An error here does not undo
             // the follower's progress.
             let log = state.hosted_log()?;
@@ -73,8 +76,8 @@ impl Partition {
         })
     }
 
-    /// Whether the follower may hold keys whose tombstones this log has removed. It must then copy the log again.
-    fn has_missed_deletions(
+    /// Whether the follower may hold keys whose tombstones this log has removed, or would leave out records.
+    fn must_copy_again(
         &self,
         state: &PartitionState,
         image: &Image,
@@ -84,7 +87,11 @@ impl Partition {
         let (Some(log), Some(leader)) = (&state.log, state.role.leader()) else { return false };
         let is_eligible = image.partition(self.id).is_some_and(|view| view.elr.contains(&follower.broker));
         let removed_end = log.compaction().removed_tombstones_end;
-        !is_eligible && leader.has_missed_deletions(fetch, follower.compaction.deletions_end, removed_end)
+        // An empty log has no epoch to compare. After a fork, the offsets that it has deleted may name new records.
+        let may_be_forked = state.role.unclean_epoch().is_some() && state.tier.is_none() && !follower.fills;
+        let leaves_out = may_be_forked && leader.is_empty_above(fetch, log.log_start());
+        !is_eligible
+            && (leaves_out || leader.has_missed_deletions(fetch, follower.compaction.deletions_end, removed_end))
     }
 
     /// Takes the fetch as an acknowledgement, which may change the high watermark and the ISR.

@@ -10,6 +10,9 @@ use highwater_log::config::WritePath;
 use highwater_log::partition::flush::FlushTask;
 use highwater_log::partition::log::PartitionLog;
 use highwater_platform::clock;
+use highwater_records::control::{Outcome, marker_in};
+use highwater_records::validate::ValidBatches;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -22,8 +25,12 @@ pub(crate) type Waiter = mpsc::Sender<()>;
 /// The flushes of one log. Invariants:
 /// - At most one is under way, see [`highwater_log::disk::flusher::Flushable`].
 /// - With synced acks, only records below the log's durable end count for the high watermark.
+/// - In page-cache mode too, an abort counts only once it is durable. If a power cut took only the marker, the producer's
+///   next transaction would commit the aborted records.
 pub(crate) struct Flushing {
     durability: Durability,
+    /// The offsets among which the markers of aborts may be unsynced, in page-cache mode.
+    aborts: Range<Offset>,
     under_way: bool,
     is_paused: bool,
     /// Another flush was asked for while one was under way.
@@ -39,7 +46,16 @@ pub(crate) struct Flushing {
 impl Flushing {
     pub(super) fn new(durability: Durability) -> Flushing {
         let (waiting, served) = (Vec::new(), Vec::new());
-        Flushing { durability, under_way: false, is_paused: false, again: false, waiting, served, consumed_at: None }
+        Flushing {
+            durability,
+            aborts: Range::default(),
+            under_way: false,
+            is_paused: false,
+            again: false,
+            waiting,
+            served,
+            consumed_at: None,
+        }
     }
 
     pub(crate) fn durability(&self) -> Durability {
@@ -74,12 +90,34 @@ impl Flushing {
     /// Returns the end of the log, and the end of the part that counts for the high watermark.
     pub(crate) fn ends(&self, log: &PartitionLog) -> Ends {
         let end = log.log_end();
-        Ends { log: end, counted: if self.durability == Durability::Sync { log.durable_end().min(end) } else { end } }
+        let counted = match self.durability {
+            Durability::Sync => log.durable_end(),
+            Durability::PageCache if self.must_sync(log) => log.durable_end().max(self.aborts.start),
+            Durability::PageCache => end,
+        };
+        Ends { log: end, counted: counted.min(end) }
+    }
+
+    /// Notes the markers of aborts among batches that are about to be appended.
+    pub(crate) fn expect_aborts(&mut self, log: &PartitionLog, records: &ValidBatches) {
+        for batch in records.batches.iter().filter(|batch| batch.header.is_control()) {
+            if marker_in(&batch.header, batch.of(&records.bytes)).is_some_and(|it| it.outcome == Outcome::Abort) {
+                let end = log.log_end();
+                let start = if log.durable_end() < self.aborts.end { self.aborts.start.min(end) } else { end };
+                // A leader's marker has no offset yet.
+                self.aborts = start..batch.header.end_offset().max(end + 1);
+            }
+        }
+    }
+
+    /// Whether the newest records count only after a flush.
+    pub(crate) fn must_sync(&self, log: &PartitionLog) -> bool {
+        self.durability == Durability::Sync || log.durable_end() < self.aborts.end
     }
 
     /// Whether records below `end` need a flush before they count.
     pub(crate) fn is_needed_for(&self, log: &PartitionLog, end: Offset) -> bool {
-        self.durability == Durability::Sync && log.durable_end() < end
+        self.must_sync(log) && log.durable_end() < end
     }
 
     /// Whether a leader must queue a flush after an append at `base`. That holds after a retry or a failed append too:
@@ -87,7 +125,7 @@ impl Flushing {
     pub(crate) fn is_due_after_append(&self, log: &PartitionLog, base: Offset) -> bool {
         match self.durability {
             Durability::Sync => log.durable_end() < log.log_end(),
-            Durability::PageCache => log.has_rolled_at(base),
+            Durability::PageCache => log.has_rolled_at(base) || self.must_sync(log),
         }
     }
 
@@ -127,7 +165,9 @@ impl Flushing {
         }
         let task = log.and_then(|log| match self.durability {
             Durability::Sync => log.begin_flush(),
-            Durability::PageCache if log.exceeds_flush_limits(clock::wall_ms()) => log.begin_flush(),
+            Durability::PageCache if self.must_sync(log) || log.exceeds_flush_limits(clock::wall_ms()) => {
+                log.begin_flush()
+            }
             Durability::PageCache => log.begin_flush_of_sealed(),
         });
         if task.is_some() {

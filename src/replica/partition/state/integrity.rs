@@ -16,15 +16,17 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The state of damage and repair in one partition. Invariants:
 /// - Damage is repaired only while nobody relies on this copy, and only in a later epoch than `noted_in`.
-/// - `noted_in`, `alone` and `holds_ready` are valid only while the log has damage.
+/// - `noted_in`, `awaited`, `lacking` and `holds_ready` are valid only while the log has damage.
 #[derive(Default)]
 pub(crate) struct Integrity {
     copy_status: CopyStatus,
     /// The leader epoch in which the damage was noted. In later epochs this copy sends only fetches that fill the
     /// damage.
     noted_in: LeaderEpoch,
-    /// The controller knows no other replica that holds all acknowledged records.
-    alone: bool,
+    /// The other replicas that may have the damaged records. `None` unless the controller knows none that can take over.
+    awaited: Option<Vec<BrokerId>>,
+    /// The followers whose fetches have shown that they lack the damaged records too.
+    lacking: Vec<BrokerId>,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
     holds_ready: Option<ReadyHold>,
     last_checked_at: Option<Instant>,
@@ -45,12 +47,12 @@ impl Integrity {
     }
 
     pub(super) fn is_alone(&self) -> bool {
-        self.alone
+        self.awaited.is_some()
     }
 
     /// Has damage reported that was noted in this leader epoch.
     pub(crate) fn on_damage(&mut self, epoch: LeaderEpoch, actions: &mut PendingActions) {
-        (self.noted_in, self.alone, actions.damaged) = (epoch, false, true);
+        (self.noted_in, self.awaited, self.lacking, actions.damaged) = (epoch, None, Vec::new(), true);
     }
 
     /// Has damage reported before the node becomes ready. Fetches of the previous process no longer count.
@@ -84,9 +86,28 @@ impl Integrity {
         Some(is_due.then_some(DamageReport { partition: id, leader_epoch: epoch, from: damage?.from }))
     }
 
-    /// Notes that the controller has refused a report. Returns true the first time.
-    pub(crate) fn on_refusal(&mut self) -> bool {
-        !std::mem::replace(&mut self.alone, true)
+    /// Notes that the controller has refused a report. `others` are the other replicas on brokers of the cluster.
+    /// Returns true the first time, and if the awaited replicas have changed.
+    pub(crate) fn on_refusal(&mut self, mut others: Vec<BrokerId>) -> bool {
+        others.retain(|broker| !self.lacking.contains(broker));
+        self.awaited.replace(others) != self.awaited
+    }
+
+    pub(crate) fn awaited(&self) -> &[BrokerId] {
+        self.awaited.as_deref().unwrap_or_default()
+    }
+
+    /// Whether no replica has the damaged records.
+    pub(crate) fn is_beyond_repair(&self) -> bool {
+        self.awaited.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// Notes a follower's fetch. A follower that `fills` earlier damage of its own has a longer log than it shows.
+    pub(crate) fn on_follower_fetch(&mut self, damage: &Damage, broker: BrokerId, offset: Offset, fills: bool) {
+        self.lacking.retain(|known| *known != broker);
+        if damage.covers(offset) || (offset < damage.from && !fills) {
+            self.lacking.push(broker);
+        }
     }
 
     /// Has the records from `offset` on checked for damage, unless the last check began a moment ago.
@@ -105,7 +126,7 @@ impl Integrity {
     pub(crate) fn read_end(&self, log: &PartitionLog, offset: Offset, upper: Offset) -> Result<Offset, PartitionError> {
         match log.damage() {
             Some(damage) if damage.covers(offset) => {
-                Err(PartitionError::Damaged { from: damage.from, to: damage.to, alone: self.alone })
+                Err(PartitionError::Damaged { from: damage.from, to: damage.to, alone: self.is_beyond_repair() })
             }
             Some(damage) if offset < damage.from && !damage.is_cut() => Ok(upper.min(damage.from)),
             _ => Ok(upper),

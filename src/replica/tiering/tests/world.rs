@@ -4,7 +4,7 @@ use crate::config::ReplicaConfig;
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::request::{OffsetSpec, ReadRequest};
-use crate::testing::{Replica, id, image, marker};
+use crate::testing::{Replica, end_transaction, id, image};
 use crate::tiering::steps::Circumstances;
 use crate::tiering::steps::{LocalStep, StepError};
 use crate::tiering::{changes, copies, local};
@@ -172,7 +172,7 @@ impl World {
     }
 
     pub(crate) fn end_transaction(&self, producer: i64, outcome: Outcome) {
-        self.partition(self.leader).append_marker(&marker(producer, outcome), LeaderEpoch::NONE).unwrap();
+        end_transaction(self.partition(self.leader), producer, outcome);
     }
 
     /// Lets the followers in the ISR catch up, and learn the high watermark.

@@ -38,7 +38,8 @@ pub async fn play(run: Rc<Run>) {
     let retention = Retention::create(&run).await;
     run.prepared().await;
     let (sender, traffic) = (Sender::new(&run, "topics"), Traffic::new(&run, TOPIC));
-    let (model, purges) = Default::default();
+    let (model, mut purges): (_, Purges) = Default::default();
+    purges.may_be_unstored = run.plan.workloads.iter().any(|name| name == "upgrade");
     let operator = Operator { run: run.clone(), sender, traffic, model, purges, topic: None };
     futures::join!(operator.play(), retention.play(&run));
 }
@@ -145,7 +146,9 @@ impl Operator {
         let Some(topic) = &self.topic else { return };
         for partition in &topic.partitions {
             let id = log_id(topic, partition.partition);
-            self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), self.purges.reach(id));
+            if self.purges.may_be_unstored {
+                self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), self.purges.reach(id));
+            }
             partition.offsets.into_iter().for_each(|offsets| self.purges.check_start(id, offsets.log_start));
         }
     }

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 /// The records that purges may have removed.
 #[derive(Default)]
 pub struct Purges {
+    /// The cluster may run below feature level 6, where the image stores no purge.
+    pub may_be_unstored: bool,
     /// The highest log start that a purge has reported.
     reported: BTreeMap<LogId, i64>,
     /// The highest offset of the purges that may still come, by partition. They hit any topic of the name.
@@ -67,9 +69,9 @@ impl Purges {
             let reported = self.reported.entry(id).or_default();
             *reported = start.min(limit).max(*reported);
             self.check_start(id, start);
-            // The manual allows that a replica in the ELR, which was away during the purge, brings records back.
+            // A replica in the ELR, which was away during the purge, may undo one that is not stored.
             let state = &topic.partitions[partition as usize];
-            if state.elr.is_empty() && purge.elr_elections == elr_elections() {
+            if !self.may_be_unstored || (state.elr.is_empty() && purge.elr_elections == elr_elections()) {
                 let start = ledger.log(id).purged.map_or(0, |purged| purged.start).max(start.min(limit));
                 ledger.log(id).purged = Some(Purged { start, epoch: state.leader_epoch });
                 report::count("purges verified", 1);
