@@ -169,7 +169,7 @@ fn code_of_metadata(error: &MetadataError) -> Code {
     match error {
         MetadataError::TopicExists(_) | MetadataError::LinkExists(_) => Code::AlreadyExists,
         MetadataError::UnknownLink(_) => Code::NotFound,
-        MetadataError::MirrorRefused(_) => Code::FailedPrecondition,
+        MetadataError::MirrorRefused(_) | MetadataError::Protected(_) => Code::FailedPrecondition,
         MetadataError::UnknownTopic | MetadataError::UnknownPartition | MetadataError::UnknownBroker(_) => {
             Code::NotFound
         }

@@ -52,6 +52,8 @@ configs! {
     DURABILITY: Durability = define("highwater.durability", "sync", Kind::OneOf(&["sync", PAGE_CACHE]))
         .on_brokers("highwater.durability")
         .changes(Change::ClusterWide);
+    /// Refuses to delete or purge the topic, to shorten its retention, and to end its tiering.
+    PROTECTED: bool = define("highwater.protected", "false", BOOLEAN);
     /// Bytes of log between two index entries.
     INDEX_INTERVAL_BYTES: u32 =
         define("index.interval.bytes", "4096", int(0, I32)).on_brokers("log.index.interval.bytes");
@@ -135,6 +137,12 @@ static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
 /// All topic configs, sorted by name.
 pub fn definitions() -> &'static [Definition] {
     &DEFINITIONS
+}
+
+/// Tells whether a config of a topic or a broker decides which records are kept.
+pub fn is_retention_config(name: &str) -> bool {
+    let name = name.strip_prefix("log.").unwrap_or(name);
+    name.starts_with("retention.") || name == CLEANUP_POLICY.name()
 }
 
 /// Checks one topic config, and returns its value in canonical form.

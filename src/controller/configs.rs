@@ -13,6 +13,7 @@ use highwater_config::sasl::MECHANISMS;
 use highwater_config::tls::{PROTOCOLS, SUITES};
 use highwater_config::{broker, dynamic, group, topic};
 use highwater_metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
+use highwater_metadata::config_edit;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::IntentError;
 use highwater_metadata::needed_features;
@@ -37,13 +38,17 @@ pub(crate) fn plan(image: &Image, given: &BrokerConfigs, changes: Vec<ConfigChan
     let mut new_subscriptions = 0;
     let items = changes
         .into_iter()
-        .map(|change| match check(image, given, change, &mut new_subscriptions) {
-            Err(error) => Item::Decided(Err(error)),
-            Ok(_) if validate_only => Item::Decided(Ok(())),
-            Ok(change) => match packer.add(change, 1) {
-                Ok((command, position)) => Item::Proposed { command, position, outcome: () },
-                Err(_) => Item::Decided(Err(IntentError::InvalidRequest("the configs are too large".to_string()))),
-            },
+        .map(|change| {
+            match check(image, given, change, &mut new_subscriptions)
+                .and_then(|change| unless_protected(image, given, change))
+            {
+                Err(error) => Item::Decided(Err(error)),
+                Ok(_) if validate_only => Item::Decided(Ok(())),
+                Ok(change) => match packer.add(change, 1) {
+                    Ok((command, position)) => Item::Proposed { command, position, outcome: () },
+                    Err(_) => Item::Decided(Err(IntentError::InvalidRequest("the configs are too large".to_string()))),
+                },
+            }
         })
         .collect();
     Plan { commands: packer.into_commands(|changes| Command::SetConfigs { changes }), items }
@@ -62,6 +67,7 @@ fn check(
             let known = image.topic_by_name(name).ok_or(MetadataError::UnknownTopic)?;
             let change =
                 normalise_each(change, |name, value| topic::normalise(name, value).map_err(|e| e.to_string()))?;
+            image.check_protected_tiering(&change)?;
             check_lags(image, &change)?;
             check_tiering(image, given, &change)?;
             schedules::check_change(image, known, own_after(image, &change))?;
@@ -100,12 +106,23 @@ fn check(
                 }
             }
             let given = &with_dynamic_bounds(image, given);
-            let change =
-                normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
+            let change = normalise_each(change, |name, value| {
+                let value = group::normalise(name, value, given).map_err(|e| e.to_string())?;
+                config_edit::check_bound_of_level(image, given, name, &value).map(|()| value)
+            })?;
             group::SESSION_KEYS.into_iter().try_for_each(|keys| check_pair(image, given, &change, keys))?;
             Ok(change)
         }
     }
+}
+
+/// Refuses a shorter retention for a protected topic, which would purge it. `apply` cannot check this, because the
+/// nodes' files take part.
+fn unless_protected(image: &Image, given: &BrokerConfigs, change: ConfigChange) -> Result<ConfigChange, IntentError> {
+    for (topic, _) in image.stricter_retentions(given, &change) {
+        image.require_unprotected(&topic.name, "it cannot get a shorter retention or begin to compact")?;
+    }
+    Ok(change)
 }
 
 /// Adds the configs that were set for all brokers while they ran, such as the bounds of assignment intervals.

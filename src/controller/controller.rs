@@ -3,10 +3,12 @@
 use super::assignments::TopicDefaults;
 use super::balance::balancer::Balancer;
 use super::balance::by_hand::PlacedByHand;
+use super::balance::fit_disks::FitDisks;
 use super::capacity::Capacity;
 use super::election;
 use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::fitness::Fitness;
+use super::last_copy;
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
@@ -54,12 +56,14 @@ pub struct Controller {
     /// Written while the level changes, and read while a node is admitted.
     pub(super) level_change: tokio::sync::RwLock<()>,
     pub balancer: Balancer,
-    pub fitness: Fitness,
+    pub fitness: Arc<Fitness>,
 }
 
 impl Controller {
     pub fn new(quorum: Quorum, config: Arc<NodeConfig>, replicas: Arc<dyn ReplicaStates>) -> Controller {
-        let balancer = Balancer::new(quorum.clone(), config.clone(), replicas.clone());
+        let fitness = Arc::new(Fitness::default());
+        let disks = Arc::new(FitDisks { replicas: replicas.clone(), fitness: fitness.clone() });
+        let balancer = Balancer::new(quorum.clone(), config.clone(), disks);
         Controller {
             quorum,
             config,
@@ -69,7 +73,7 @@ impl Controller {
             capacity: Capacity::default(),
             level_change: Default::default(),
             balancer,
-            fitness: Fitness::default(),
+            fitness,
         }
     }
 
@@ -159,13 +163,18 @@ impl Controller {
                 self.commit_results(&image, elections_plan(elections.into_iter())).await
             }
             Intent::AlterReassignments { wishes, keep_replication_factor } => {
-                let plan = |image: &Image, wishes| moves::alter(image, wishes, keep_replication_factor);
+                let failing =
+                    last_copy::failing_brokers(&image, &self.fitness.handicaps(), &*self.replicas, &wishes).await;
+                let plan = |image: &Image, wishes| moves::alter(image, &failing, wishes, keep_replication_factor);
                 self.commit_with_retries(wishes, plan).await
             }
             Intent::MoveAway { broker } => {
                 // A removal drains the broker too, and must not be refused after its moves have begun.
                 let allowed = election::check_drain(&image, &self.fitness.handicaps(), broker);
-                match allowed.and_then(|()| self.with_loads(&image, |loads, _| moves::away(&image, loads, broker))) {
+                let unfit = self.fitness.handicaps().with_bad_disks();
+                match allowed
+                    .and_then(|()| self.with_loads(&image, |loads, _| moves::away(&image, &unfit, loads, broker)))
+                {
                     Ok(plan) => self.commit_results(&image, plan).await,
                     Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
                 }

@@ -11,6 +11,7 @@ use highwater_metadata::handicap::Handicap;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::intent::IntentError;
+use highwater_metadata::levels::Feature;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -131,7 +132,15 @@ fn better_leader(
         return Some((*next_leader, ElectionReason::Shutdown));
     }
     let handicap = |broker: &BrokerId| rules.handicaps.of(*broker, id);
-    let fittest = partition.replicas.iter().copied().filter(|id| *id != leader && may_lead(id)).min_by_key(handicap)?;
+    let fittest = partition.replicas.iter().copied().filter(|id| *id != leader && may_lead(id)).min_by_key(handicap);
+    let refuses = |broker: &BrokerId| handicap(broker) == Some(Handicap::RefusesWrites);
+    if refuses(&leader) && fittest.as_ref().is_none_or(refuses) && image.allows(Feature::DrainedLeaders) {
+        let drained = partition.isr.iter().find(|broker| image.is_active(**broker) && !refuses(broker));
+        if let Some(drained) = drained {
+            return Some((*drained, ElectionReason::Drained));
+        }
+    }
+    let fittest = fittest?;
     // A drained leader stays only while no other replica can serve.
     if image.is_draining(leader) {
         return (handicap(&fittest) < Some(Handicap::RefusesWrites)).then_some((fittest, ElectionReason::Drained));
@@ -149,9 +158,14 @@ fn may_lead(image: &Image, partition: &Partition, broker: BrokerId) -> bool {
     partition.isr.contains(&broker) && image.brokers.get(&broker).is_some_and(|b| b.takes_replicas())
 }
 
-/// Refuses to drain a broker if one of its partitions would get a leader that refuses records. That could not be
-/// corrected later, because `apply` elects no drained broker in place of a live one.
+/// Refuses to drain a broker if one of its partitions would get a leader that refuses records.
+///
+/// A broker with a bad disk of its own is drained all the same, or two such brokers would block each other. It then
+/// takes those leaderships back.
 pub(crate) fn check_drain(image: &Image, handicaps: &ClusterHandicaps, broker: BrokerId) -> Result<(), IntentError> {
+    if handicaps.has_bad_disk(broker) && image.allows(Feature::DrainedLeaders) {
+        return Ok(());
+    }
     for id in image.partitions_on(broker).filter(|_| !image.is_draining(broker)) {
         let Some((topic, partition)) = image.topic(id.topic).zip(image.partition(id)) else { continue };
         let refuses = |replica: &BrokerId| handicaps.of(*replica, id) == Some(Handicap::RefusesWrites);
@@ -336,6 +350,22 @@ mod tests {
         assert!(!allows(&image, 1, &[2]));
         image.brokers.get_mut(&BrokerId(1)).unwrap().draining = true;
         assert!(allows(&image, 1, &[2]), "a removal that is under way goes on");
+    }
+
+    #[test]
+    fn two_brokers_with_one_bad_disk_each_can_be_drained_from_level_six_on() {
+        use highwater_metadata::handicap::Handicaps;
+        let mut image = image_with(&[1, 2]);
+        let id = topic(&mut image, "t", 1, &[&[1, 2], &[2, 1]]);
+        let bad = |broker, number| {
+            let of_replicas = [(TopicPartition::new(id, number), Handicap::RefusesWrites)].into();
+            (BrokerId(broker), Handicaps { of_all: None, of_replicas }.into())
+        };
+        let handicaps = ClusterHandicaps([bad(1, 1), bad(2, 0)].into());
+        for level in [5, 6] {
+            image.features.insert(highwater_metadata::levels::LEVEL_FEATURE.into(), level);
+            assert_eq!(check_drain(&image, &handicaps, BrokerId(1)).is_ok(), level == 6);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use highwater_ids::*;
 use highwater_metadata::handicap::{Handicap, Handicaps};
 use highwater_metadata::image::Image;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Bound: the registered brokers.
@@ -25,6 +25,16 @@ pub(crate) struct ClusterHandicaps(pub BTreeMap<BrokerId, Arc<Handicaps>>);
 impl ClusterHandicaps {
     pub(crate) fn of(&self, broker: BrokerId, replica: TopicPartition) -> Option<Handicap> {
         self.0.get(&broker)?.of(replica)
+    }
+
+    /// Tells whether one of the broker's disks refuses records, or may hang.
+    pub(crate) fn has_bad_disk(&self, broker: BrokerId) -> bool {
+        let worst = self.0.get(&broker).and_then(|handicaps| handicaps.worst());
+        matches!(worst, Some(Handicap::SlowDisk | Handicap::RefusesWrites))
+    }
+
+    pub(crate) fn with_bad_disks(&self) -> BTreeSet<BrokerId> {
+        self.0.keys().copied().filter(|broker| self.has_bad_disk(*broker)).collect()
     }
 }
 

@@ -54,6 +54,7 @@ pub mod error;
 mod fitness;
 mod groups;
 mod isr_change;
+mod last_copy;
 pub mod liveness;
 mod mirrors;
 pub mod moves;

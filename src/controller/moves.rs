@@ -1,6 +1,7 @@
 //! Moves partitions to other replicas, on request or because a broker is to be removed (KIP-455).
 
 use super::assignments::repeated_broker;
+use super::last_copy;
 use super::placement::Load;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use highwater_ids::*;
@@ -14,14 +15,20 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Topics named in one error message.
 const TOPICS_NAMED_MAX: usize = 10;
 
-/// Plans the requested reassignments, with one result for each.
-pub fn alter(image: &Image, wishes: Vec<ReassignmentWish>, keep_replication_factor: bool) -> Plan<()> {
+/// Plans the requested reassignments, with one result for each. The copies on `failing` brokers do not count as whole.
+pub fn alter(
+    image: &Image,
+    failing: &BTreeSet<BrokerId>,
+    wishes: Vec<ReassignmentWish>,
+    keep_replication_factor: bool,
+) -> Plan<()> {
     let mut seen = BTreeSet::new();
     let changes = wishes.into_iter().map(|wish| {
         if !seen.insert(wish.partition) {
             return Err(IntentError::InvalidRequest("the request names this partition more than once".into()));
         }
-        check(image, wish, keep_replication_factor)
+        let keeps_a_copy = last_copy::check(image, failing, &wish);
+        check(image, wish, keep_replication_factor).and_then(|change| keeps_a_copy.map(|()| change))
     });
     plan(changes)
 }
@@ -83,7 +90,13 @@ fn check(
 /// Moves every replica of `broker` elsewhere. Each goes to the broker that spreads its partition over most racks, and
 /// then to the one with the fewest replicas. Partitions that are leaving the broker already stay as they are. If too
 /// few other brokers can take replicas, the whole request is refused, and the error names the topics.
-pub fn away(image: &Image, loads: &mut BTreeMap<BrokerId, Load>, broker: BrokerId) -> Result<Plan<()>, IntentError> {
+/// An `unfit` broker gets only the replicas that no other can take.
+pub fn away(
+    image: &Image,
+    unfit: &BTreeSet<BrokerId>,
+    loads: &mut BTreeMap<BrokerId, Load>,
+    broker: BrokerId,
+) -> Result<Plan<()>, IntentError> {
     if !image.brokers.contains_key(&broker) {
         return Err(MetadataError::UnknownBroker(broker).into());
     }
@@ -93,12 +106,14 @@ pub fn away(image: &Image, loads: &mut BTreeMap<BrokerId, Load>, broker: BrokerI
         .filter(|(id, state)| **id != broker && state.takes_replicas())
         .map(|(id, _)| *id)
         .collect();
+    let fit = Vec::from_iter(takers.iter().copied().filter(|taker| !unfit.contains(taker)));
     let (mut changes, mut stuck) = (Vec::new(), BTreeMap::<String, usize>::new());
     for place in image.partitions_on(broker) {
         let Some(partition) = image.partition(place) else { continue };
         let mut target = partition.target();
         let Some(at) = target.iter().position(|b| *b == broker) else { continue };
-        match replacement(image, loads, &takers, &target, broker) {
+        let chosen = [&fit, &takers].into_iter().find_map(|takers| replacement(image, loads, takers, &target, broker));
+        match chosen {
             Some(replacement) => {
                 target[at] = replacement;
                 let load = loads.entry(replacement).or_default();
@@ -226,7 +241,7 @@ mod tests {
         let partition = TopicPartition::new(id, 0);
         let ask = |replicas: Option<&[i32]>, keep| {
             let wish = ReassignmentWish { partition, replicas: replicas.map(ids) };
-            match alter(&image, vec![wish], keep).items.pop().unwrap() {
+            match alter(&image, &BTreeSet::new(), vec![wish], keep).items.pop().unwrap() {
                 Item::Decided(Err(error)) => Err(error),
                 _ => Ok(()),
             }
@@ -249,11 +264,11 @@ mod tests {
         }
         topic(&mut image, "t", 1, &[&[1, 2, 3], &[3, 1, 4], &[5, 1, 2]]);
         let mut loads = count_loads(&image);
-        let plan = away(&image, &mut loads, BrokerId(3)).unwrap();
+        let plan = away(&image, &BTreeSet::new(), &mut loads, BrokerId(3)).unwrap();
         // Only broker 5 is left in rack c, and it is free for both partitions.
         assert_eq!(targets(&plan), [ids(&[1, 2, 5]), ids(&[5, 1, 4])]);
         image.brokers.get_mut(&BrokerId(5)).unwrap().fenced = true;
-        let plan = away(&image, &mut count_loads(&image), BrokerId(3)).unwrap();
+        let plan = away(&image, &BTreeSet::new(), &mut count_loads(&image), BrokerId(3)).unwrap();
         assert_eq!(targets(&plan), [ids(&[1, 2, 4]), ids(&[2, 1, 4])], "one rack twice, rather than one copy fewer");
     }
 
@@ -262,7 +277,7 @@ mod tests {
         let mut image = image_with(&[1, 2, 3]);
         let id = topic(&mut image, "orders", 1, &[&[1, 2, 3]]);
         topic(&mut image, "small", 2, &[&[3]]);
-        let refused = away(&image, &mut BTreeMap::new(), BrokerId(3)).unwrap_err().to_string();
+        let refused = away(&image, &BTreeSet::new(), &mut BTreeMap::new(), BrokerId(3)).unwrap_err().to_string();
         assert!(refused.contains("orders (3 replicas)") && !refused.contains("small"), "{refused}");
         image.brokers.insert(BrokerId(4), super::super::testing::broker(4));
         let change = ReassignmentChange {
@@ -271,7 +286,7 @@ mod tests {
             replicas: Some(ids(&[1, 2, 4])),
         };
         image.apply(RaftIndex(50), &Command::AlterReassignments { changes: vec![change] });
-        let plan = away(&image, &mut BTreeMap::new(), BrokerId(3)).unwrap();
+        let plan = away(&image, &BTreeSet::new(), &mut BTreeMap::new(), BrokerId(3)).unwrap();
         assert_eq!(targets(&plan).len(), 1, "only the other topic");
     }
 

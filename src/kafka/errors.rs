@@ -197,7 +197,7 @@ fn metadata(error: &MetadataError) -> Code {
         MetadataError::Invalid(_) | MetadataError::UnknownLink(_) | MetadataError::LinkExists(_) => {
             Code::InvalidRequest
         }
-        MetadataError::MirrorRefused(_) => Code::PolicyViolation,
+        MetadataError::MirrorRefused(_) | MetadataError::Protected(_) => Code::PolicyViolation,
         MetadataError::NoReassignment => Code::NoReassignmentInProgress,
         MetadataError::InvalidAssignment(_) => Code::InvalidReplicaAssignment,
     }

@@ -343,4 +343,7 @@ pub enum MetadataError {
     /// The state of a link or of a mirror topic does not allow the change.
     #[error("{0}")]
     MirrorRefused(String),
+    /// The topic has `highwater.protected=true`. Sent from level 6 on.
+    #[error("{0}")]
+    Protected(String),
 }

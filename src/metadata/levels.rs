@@ -92,12 +92,16 @@ features! {
     5 EligibleFromCreation "eligible replicas of new partitions";
     5 Schemas "the schema registry";
     /// Share states are stored in parts, and dead letters are written exactly once.
-    5 Jobs "back-off, delays, order by key and reviving dead records";
+    5 Jobs "back-off, delays, order by key, long locks and reviving dead records";
 
     /// Release 0.5 would cut a log and keep its recovery point, which then describes other records.
     6 RecoveryPoints "recovery points in active segments";
     /// Release 0.5 would drop these fields, and take a range of used letters for all letters up to its end.
     6 JobPositions "the workers of locks, and the positions of letters and deliveries";
+    6 Protection "protected topics";
+    /// Release 0.5 refuses to elect a drained broker while the leader is alive.
+    6 DrainedLeaders "drained brokers that lead in place of a failing disk";
+    6 Flows "lasting permissions for the schemas of delayed records and dead letters";
     /// After a crash, release 0.5 would not complete the exchange of the files.
     6 StoreRebuild "shortening the file of the metadata log";
     6 ListedVoters "votes for the controllers that join a single node";

@@ -38,6 +38,7 @@ pub mod internal_topic;
 pub mod leadership_proof;
 pub mod levels;
 pub mod lineage;
+pub mod losses;
 pub mod mirror_change;
 pub mod needed_features;
 mod publisher;

@@ -10,12 +10,16 @@ use super::image::bucket::READ_ONLY_STORE;
 use super::intent::Intent;
 use super::levels::Feature;
 use super::mirror_change::MirrorChange;
-use highwater_config::{assignment_interval, limits, schedule, schemas, share, topic_tiering};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::{assignment_interval, limits, schedule, schemas, share, topic, topic_tiering};
 use highwater_proto::metadata::Change;
 use highwater_proto::metadata::change::Kind;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+
+/// The default of `group.share.max.record.lock.duration.ms` before release 0.5.
+const OLD_LOCK_MS_MAX: i64 = 60_000;
 
 impl Command {
     /// Returns the newest feature that the command uses.
@@ -42,7 +46,10 @@ impl Command {
             Command::ReportLoss { .. } => Some(Feature::LossReports),
             Command::ChangeAccess { changes } => of_access_changes(changes),
             Command::ChangeMirrors { changes } => of_mirror_changes(changes),
-            Command::CreateMirrorTopics { .. } | Command::GrowMirrorTopics { .. } => Some(Feature::Links),
+            Command::CreateMirrorTopics { topics, .. } => {
+                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)).chain([Some(Feature::Links)]))
+            }
+            Command::GrowMirrorTopics { .. } => Some(Feature::Links),
             Command::CommitTier { .. } => Some(Feature::Tiering),
             Command::ChangeBucket(change) => of_bucket_change(change),
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
@@ -84,7 +91,10 @@ impl Intent {
             Intent::ChangeAccess(changes) => of_access_changes(changes),
             Intent::Balance(request) => request.moves_replicas().then_some(Feature::Balancer),
             Intent::ChangeMirrors(changes) => of_mirror_changes(changes),
-            Intent::CreateMirrorTopics { .. } | Intent::GrowMirrorTopics { .. } => Some(Feature::Links),
+            Intent::CreateMirrorTopics { topics, .. } => {
+                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)).chain([Some(Feature::Links)]))
+            }
+            Intent::GrowMirrorTopics { .. } => Some(Feature::Links),
             Intent::CommitTier { .. } => Some(Feature::Tiering),
             Intent::ChangeBucket(change) => of_bucket_change(change),
             Intent::EnableGroups(groups) => Some(groups.feature()),
@@ -104,6 +114,7 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
     };
     match name {
         _ if name == topic_tiering::ENABLE.name() && is_on => Some(Feature::Tiering),
+        _ if name == topic::PROTECTED.name() => Some(Feature::Protection),
         _ if name == topic_tiering::DOWNLOAD.name() => Some(Feature::TierDownload),
         _ if name == assignment_interval::CONSUMER.name() => Some(Feature::ConsumerAssignmentInterval),
         _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
@@ -113,6 +124,13 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
         _ if schedule::is_topic_config(name) || share::is_job_config(name) => Some(Feature::Jobs),
         _ => None,
     }
+}
+
+/// Returns the feature of a value that an older release would cut to its own default bound. A bound that the node's
+/// `file` sets holds in every release.
+pub(crate) fn of_wider_bound(name: &str, value: &str, file: &BrokerConfigs) -> Option<Feature> {
+    let is_long_lock = name == share::LOCK_DURATION.name() && value.parse().is_ok_and(|ms: i64| ms > OLD_LOCK_MS_MAX);
+    (is_long_lock && file.explicit(share::MAX_LOCK_DURATION).is_none()).then_some(Feature::Jobs)
 }
 
 fn of_access_changes(changes: &[AccessChange]) -> Option<Feature> {
@@ -133,11 +151,11 @@ fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
     Some(if changes.iter().any(copies_schemas) { Feature::Schemas } else { Feature::Links })
 }
 
-fn of_configs(configs: &BTreeMap<String, String>) -> Option<Feature> {
+pub fn of_configs(configs: &BTreeMap<String, String>) -> Option<Feature> {
     newest(configs.iter().map(|(name, value)| of_config(name, value)))
 }
 
-fn of_config_change(change: &ConfigChange) -> Option<Feature> {
+pub fn of_config_change(change: &ConfigChange) -> Option<Feature> {
     match change.resource {
         ConfigResource::ClientMetrics(_) => Some(Feature::ClientMetrics),
         _ => newest(change.set.iter().map(|(name, value)| of_config(name, value.as_ref()?))),
@@ -156,7 +174,7 @@ fn of_bucket_change(change: &BucketChange) -> Option<Feature> {
     match change {
         BucketChange::BeginRestore { store_id: READ_ONLY_STORE, .. } => Some(Feature::ReadOnlyRestore),
         BucketChange::RestorePartitions(restored) => newest([Some(Feature::Tiering), of_configs(&restored.configs)]),
-        BucketChange::RestoreTopic(_) => Some(Feature::TopicRestore),
+        BucketChange::RestoreTopic(restored) => newest([Some(Feature::TopicRestore), of_configs(&restored.configs)]),
         BucketChange::Claim { .. }
         | BucketChange::Yield { .. }
         | BucketChange::TakeOver { .. }
@@ -181,6 +199,23 @@ mod tests {
         assert_eq!(overrides("10.0.0.1:5,batch.example:0"), Some(Feature::HostOverrides));
         assert_eq!(of_config("remote.storage.enable", " TRUE"), Some(Feature::Tiering));
         assert_eq!(of_config("remote.storage.enable", "false"), None);
+    }
+
+    #[test]
+    fn links_and_restores_need_the_levels_of_their_configs() {
+        use crate::{bucket_change::RestoredPartitions, command::NewTopic, mirror_change::TopicOrigin};
+        let (id, name) = (highwater_ids::TopicId::default(), String::from("t"));
+        let configs = BTreeMap::from([("highwater.protected".to_string(), "true".to_string())]);
+        let new = NewTopic { name: name.clone(), id, assignments: Vec::new(), configs: configs.clone() };
+        let origin = TopicOrigin { source_topic_id: id, source_epoch: Default::default() };
+        let restored = RestoredPartitions { topic: id, name, configs, first: 0, partitions: Vec::new() };
+        for command in [
+            Command::CreateMirrorTopics { link: "old".into(), topics: vec![(new, origin)], at_ms: 0 },
+            Command::ChangeBucket(BucketChange::RestorePartitions(restored.clone())),
+            Command::ChangeBucket(BucketChange::RestoreTopic(restored)),
+        ] {
+            assert_eq!(command.feature(), Some(Feature::Protection), "{command:?}");
+        }
     }
 
     #[test]

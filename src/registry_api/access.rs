@@ -30,19 +30,23 @@ impl Access {
         if self.allows(operation, scope) { Ok(()) } else { Err(denial(operation, scope)) }
     }
 
-    /// A readable schema makes all that it imports readable.
+    /// A readable schema makes all that it imports readable. A topic's schemas are also readable for the readers of
+    /// the topics to which the brokers copy its records.
     pub(crate) fn reads(&self, view: &View, found: &Found) -> bool {
-        let (mut waiting, mut seen) = (vec![found.clone()], BTreeSet::new());
+        let (mut waiting, mut seen, mut topics) = (vec![found.clone()], BTreeSet::new(), BTreeSet::new());
         while let Some(next) = waiting.pop() {
             if self.lists(&next.subject) {
                 return true;
             }
+            topics.extend(topic_of(&next.subject).map(String::from));
             let is_new = |referrer: &Found| {
                 seen.len() < REFERRERS_MAX && seen.insert((referrer.subject.clone(), referrer.version))
             };
             waiting.extend(view.referrers(&next).take(REFERRERS_MAX).filter(is_new));
         }
-        false
+        let fed = view.image.topics_fed_by(topics.iter().map(String::as_str).collect());
+        fed.into_iter()
+            .any(|topic| self.0.iter().all(|rights| rights.allows(Operation::Describe, Resource::Topic(topic))))
     }
 
     /// Passes the outcome of a search in a subject. A denial tells nothing about what the subject has.

@@ -55,6 +55,8 @@ pub enum TopicRefusal {
     OnlyCompacted,
     #[error("the topic is a mirror; delete the records at its source")]
     Mirror,
+    #[error("the topic is protected; set highwater.protected=false first")]
+    Protected,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +76,9 @@ pub fn deletable_topic<'a>(image: &'a Image, node: &NodeConfig, name: &str) -> R
     let topic = image.topic_by_name(name).ok_or(TopicRefusal::Unknown)?;
     if is_internal(name) {
         return Err(TopicRefusal::Internal);
+    }
+    if image.is_protected(name) {
+        return Err(TopicRefusal::Protected);
     }
     if image.mirrors.is_read_only(topic.id) {
         return Err(TopicRefusal::Mirror);

@@ -19,6 +19,7 @@ use highwater_proto::admin::cluster_server::Cluster;
 use highwater_proto::admin::quorum_server::Quorum;
 use highwater_proto::admin::*;
 use highwater_proto::rpc;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Status};
@@ -35,9 +36,9 @@ pub(crate) struct Removal {
 
 impl Removal {
     pub(crate) async fn plan(&self, image: &Image, broker: i32) -> Result<MovePlan, Status> {
-        let targets = threads::blocking(|| targets(image, BrokerId(broker)))?;
-        let partitions: Vec<_> = targets.iter().map(|(id, _)| *id).collect();
+        let partitions = Vec::from_iter(image.partitions_on(BrokerId(broker)));
         let survey = Survey::take(image, &*self.parts.replicas, &self.examiner, &partitions).await;
+        let targets = threads::blocking(|| targets(image, &survey.unfit, BrokerId(broker)))?;
         let mut plan = threads::blocking(|| survey.plan(image, &placement::count_loads(image), &targets));
         plan.remarks.extend(vote::forecast(&self.report().await?, &self.all_nodes().await?, broker));
         Ok(plan)
@@ -97,9 +98,9 @@ impl Removal {
 }
 
 /// Returns the moves away from a broker: those under way, and those that the controller would begin.
-fn targets(image: &Image, broker: BrokerId) -> Result<Targets, Status> {
-    let plan =
-        moves::away(image, &mut placement::count_loads(image), broker).map_err(|error| errors::of_intent(&error))?;
+fn targets(image: &Image, unfit: &BTreeSet<BrokerId>, broker: BrokerId) -> Result<Targets, Status> {
+    let plan = moves::away(image, unfit, &mut placement::count_loads(image), broker)
+        .map_err(|error| errors::of_intent(&error))?;
     let present = image.partitions_on(broker).filter_map(|id| Some((id, image.partition(id)?.target())));
     let mut targets: Targets = present.filter(|(_, target)| !target.contains(&broker)).collect();
     for command in plan.commands {

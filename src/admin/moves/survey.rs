@@ -57,15 +57,6 @@ impl Survey {
         survey
     }
 
-    /// Tells whether a move to `target` would drop a copy, and keep none that is known to be whole.
-    pub(crate) fn risks_last_copy(&self, image: &Image, id: TopicPartition, target: &[BrokerId]) -> bool {
-        let Some(partition) = image.partition(id) else { return false };
-        // A fenced broker's replica can rejoin the ISR without a write. A new one proves its disk by copying.
-        let is_untested = |broker: &BrokerId| !image.is_alive(*broker) && partition.replicas.contains(broker);
-        partition.replicas.iter().any(|broker| !target.contains(broker))
-            && target.iter().all(|broker| self.failing.contains(broker) || is_untested(broker))
-    }
-
     /// Describes the moves to `targets`. `loads` counts the replicas that the brokers have now.
     pub(crate) fn plan(&self, image: &Image, loads: &BTreeMap<BrokerId, Load>, targets: &Targets) -> MovePlan {
         let mut plan = MovePlan { bytes: Some(0), ..MovePlan::default() };

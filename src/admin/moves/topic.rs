@@ -45,16 +45,9 @@ pub(super) fn plan(
             )));
         }
     };
-    if let Some((id, _)) = targets.iter().find(|(id, to)| survey.risks_last_copy(image, *id, to)) {
-        return Err(Status::failed_precondition(format!(
-            "{}-{} would have all its replicas on failing disks, or on brokers that are silent or down; \
-             see `highwater doctor`",
-            topic.name, id.partition
-        )));
-    }
     let wishes = targets.iter().map(|(id, to)| ReassignmentWish { partition: *id, replicas: Some(to.clone()) });
     let wishes: Vec<_> = wishes.collect();
-    for (item, (id, _)) in moves::alter(image, wishes.clone(), false).items.iter().zip(&targets) {
+    for (item, (id, _)) in moves::alter(image, &survey.failing, wishes.clone(), false).items.iter().zip(&targets) {
         if let Item::Decided(Err(error)) = item {
             return Err(Status::failed_precondition(format!("{}-{}: {error}", topic.name, id.partition)));
         }

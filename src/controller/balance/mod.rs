@@ -13,6 +13,7 @@
 pub(crate) mod balancer;
 pub(crate) mod by_hand;
 mod driver;
+pub(crate) mod fit_disks;
 mod health;
 pub(crate) mod notes;
 mod peaks;
@@ -20,4 +21,4 @@ pub mod planner;
 mod proposal;
 mod queue;
 mod settings;
-mod survey;
+pub(crate) mod survey;

@@ -2,7 +2,9 @@
 
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
+use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentAnswer, SubmitError, TopicOutcome};
+use highwater_metadata::levels::Feature;
 use std::time::Duration;
 
 /// The longest time that a client waits here for the controller.
@@ -12,6 +14,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns how long a request may wait for the controller, if its client allows `ms`.
 pub(crate) fn timeout(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(TIMEOUT_MAX)
+}
+
+/// Refuses an item that needs a higher level. Within an intent it would fail all other items too.
+pub(crate) fn require_level(image: &Image, feature: Option<Feature>) -> Result<(), ErrorReply> {
+    feature.map_or(Ok(()), |feature| image.require(feature)).map_err(|refusal| (&SubmitError::from(refusal)).into())
 }
 
 /// Returns the controller's outcome for each of `count` items.

@@ -52,6 +52,7 @@ impl Image {
             + self.schemas.schemas.len() * SCHEMA_BYTES
             + (self.schemas.subjects.len() + self.schemas.ids.len()) * SMALL_MAP_BYTES
             + self.schemas.settings.len() * ENTRY_BYTES
+            + self.flows.flows.len() * ENTRY_BYTES
             // A snapshot's schemas are in memory twice while it is read.
             + 2 * self.schemas.bytes as usize
     }

@@ -37,6 +37,7 @@ const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
 const HISTORY: u32 = 8;
 const PURGES: u32 = 12;
+const FLOWS: u32 = 14;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let mut body = Vec::new();
@@ -126,6 +127,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (SCHEMAS, encode_schemas(&image.schemas)),
         (HISTORY, image.history.encode()),
         (PURGES, image.purges.encode()),
+        (FLOWS, image.flows.encode_to_vec()),
     ];
     sections.retain(|(_, content)| !content.is_empty());
     sections
@@ -195,6 +197,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             MIRRORS => image.mirrors = read_value(from, bytes)?,
             TIERS => image.tiers = read_value(from, bytes)?,
             NOTES => image.notes = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
+            FLOWS => image.flows = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
             RECOVERIES => {
                 image.recoveries = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?)
             }

@@ -12,6 +12,7 @@ use crate::history::History;
 use crate::purges::Purges;
 use crate::schemas::state::Schemas;
 use highwater_ids::*;
+use highwater_proto::metadata::Flows;
 use highwater_proto::metadata::{Notes, Recoveries};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,8 @@ pub struct Image {
     pub tiers: Tiers,
     #[serde(skip_serializing)]
     pub notes: Arc<Notes>,
+    #[serde(skip_serializing)]
+    pub flows: Arc<Flows>,
     #[serde(skip_serializing)]
     pub recoveries: Arc<Recoveries>,
     #[serde(skip_serializing)]

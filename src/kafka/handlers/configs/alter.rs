@@ -5,7 +5,7 @@ use super::resource::{APPEND, BROKER, BROKER_LOGGER, CLIENT_METRICS, DELETE, GRO
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
-use crate::handlers::intents::outcomes;
+use crate::handlers::intents::{outcomes, require_level};
 use crate::names::text;
 use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
@@ -13,6 +13,7 @@ use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
+use highwater_metadata::needed_features;
 use highwater_telemetry::log_levels;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -42,7 +43,8 @@ pub(super) async fn results(
 ) -> Vec<Result<(), ErrorReply>> {
     let services = &context.services;
     let me = services.config.node_id;
-    let changes = changes(&services.quorum.image(), &services.config.kafka, me, resources);
+    let image = services.quorum.image();
+    let changes = changes(&image, &services.config.kafka, me, resources);
     let mut stored = Vec::new();
     // `None` stands for a result that the controller will give.
     let decided: Vec<Option<Result<(), ErrorReply>>> = resources
@@ -51,6 +53,9 @@ pub(super) async fn results(
         .map(|(resource, change)| match change {
             Err(failed) => Some(Err(failed)),
             Ok(Some(change)) => {
+                if let Err(refusal) = require_level(&image, needed_features::of_config_change(&change)) {
+                    return Some(Err(refusal));
+                }
                 stored.push(change);
                 None
             }

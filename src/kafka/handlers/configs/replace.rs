@@ -9,8 +9,8 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::names::text;
-use highwater_config::balance;
 use highwater_config::dynamic::is_dynamic;
+use highwater_config::{balance, topic};
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::config_edit::definitions;
 use highwater_metadata::image::Image;
@@ -68,8 +68,9 @@ fn incremental(image: &Image, resource: &AlterConfigsResource) -> Result<Increme
     let changing = definitions(&target).iter().map(|definition| definition.name);
     let changing = changing.filter(|name| !is_broker || is_dynamic(name));
     let known = changing.chain(own.keys().map(String::as_str));
-    // A tool that knows only Kafka's configs must not turn the balancer on or off by accident.
-    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name) && *name != balance::ENABLE.name()).collect();
+    // A tool that knows only Kafka's configs must not turn the balancer on or off by accident, or lift a protection.
+    let kept = [balance::ENABLE.name(), topic::PROTECTED.name()];
+    let gone: BTreeSet<&str> = known.filter(|name| !given.contains(name) && !kept.contains(name)).collect();
     let one = |name, operation, value| {
         AlterableConfig::default().with_name(name).with_config_operation(operation).with_value(value)
     };

@@ -8,7 +8,7 @@ use super::mutation_quota;
 use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
-use crate::handlers::intents::{submit_valid, timeout};
+use crate::handlers::intents::{require_level, submit_valid, timeout};
 use crate::names::{QUORUM_TOPIC, text, topic_name};
 use highwater_budget::Piece;
 use highwater_config::general::DELETE_TOPIC_ENABLE;
@@ -20,6 +20,7 @@ use highwater_metadata::config_view::{self, DescribedConfig};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::intent::{Intent, IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
+use highwater_metadata::needed_features;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -52,17 +53,17 @@ pub(crate) async fn create(
     let services = &context.services;
     let counts = count_names(request.topics.iter().map(|topic| topic.name.as_str()));
     let image = services.quorum.image();
-    let items = request.topics.iter().map(|topic| match creatable(topic) {
+    let within_level = |mut intent: TopicIntent| {
+        config_edit::drop_defaults_above_level(&image, &mut intent.configs);
+        require_level(&image, needed_features::of_configs(&intent.configs)).map(|()| intent)
+    };
+    let items = request.topics.iter().map(|topic| match creatable(topic).and_then(within_level) {
         _ if counts[topic.name.as_str()] > 1 => Err(named_twice()),
         // Programs that create their topics at each start ignore only this error.
         Err(_) if image.topic_by_name(&topic.name).is_some() => {
             Err(ErrorReply::from(&IntentError::from(MetadataError::TopicExists(topic.name.to_string()))))
         }
-        Err(error) => Err(error),
-        Ok(mut intent) => {
-            config_edit::drop_defaults_above_level(&image, &mut intent.configs);
-            Ok(intent)
-        }
+        checked => checked,
     });
     let (items, charges) = mutation_quota::admit(context, request.validate_only, items.collect());
     let results = submit_valid(items, async |topics| {

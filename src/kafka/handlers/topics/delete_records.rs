@@ -76,7 +76,9 @@ fn code(error: &DeletionError) -> Code {
     match error {
         DeletionError::Topic(TopicRefusal::Unknown) | DeletionError::UnknownPartition => Code::UnknownTopicOrPartition,
         DeletionError::Topic(TopicRefusal::Internal) => Code::InvalidTopicException,
-        DeletionError::Topic(TopicRefusal::OnlyCompacted | TopicRefusal::Mirror) => Code::PolicyViolation,
+        DeletionError::Topic(TopicRefusal::OnlyCompacted | TopicRefusal::Mirror | TopicRefusal::Protected) => {
+            Code::PolicyViolation
+        }
         DeletionError::NegativeOffset => Code::OffsetOutOfRange,
         DeletionError::Partition(error) => errors::partition(error),
     }

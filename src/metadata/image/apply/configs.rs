@@ -30,6 +30,7 @@ impl Change<'_> {
                 return Ok(());
             }
         }
+        self.image.check_protected_tiering(change)?;
         let mut configs = self.image.configs.clone();
         configs.change(&change.resource, change.set.iter().map(|(name, value)| (name, value.as_ref())));
         let leaving: Vec<TopicId> = if change.set.contains_key(DURABILITY.name()) {
@@ -48,6 +49,7 @@ impl Change<'_> {
         {
             self.end_tiering(id);
         }
+        self.image.remember_flows(&change.resource);
         self.image.configs = configs;
         if matches!(change.resource, ConfigResource::ClientMetrics(_)) {
             self.image.features.insert(CLIENT_METRICS_FEATURE.to_string(), 1);

@@ -132,6 +132,9 @@ impl Change<'_> {
         let id = reversed.topic;
         let topic = self.image.topic(id).ok_or(MetadataError::UnknownTopic)?.clone();
         let name = &topic.name;
+        if cuts_tail {
+            self.image.require_unprotected(name, "its tail cannot be cut off")?;
+        }
         if let Some(mirror) = self.image.mirrors.topics.get(&id).filter(|mirror| !mirror.is_promoted()) {
             let is_same =
                 mirror.link.as_deref() == Some(link) && mirror.source_topic_id == reversed.origin.source_topic_id;

@@ -4,6 +4,7 @@ use super::Change;
 use super::isr::find;
 use super::transition::{Decision, choose};
 use crate::command::*;
+use crate::levels::Feature;
 
 impl Change<'_> {
     pub(super) fn elect_leaders(&mut self, elections: &[Election]) -> Answer {
@@ -26,9 +27,10 @@ impl Change<'_> {
         if !self.image.is_active(leader) || !old.replicas.contains(&leader) {
             return Err(MetadataError::IneligibleLeader(leader));
         }
-        // A draining broker may lead only if the present leader cannot stay, because it may then be the only choice.
+        // A draining broker may lead only if the present leader cannot stay or refuses records.
         let stays = old.leader.is_some_and(|current| self.image.is_active(current));
-        if stays && self.image.is_draining(leader) {
+        let stands_in = election.reason == ElectionReason::Drained && self.image.allows(Feature::DrainedLeaders);
+        if stays && !stands_in && self.image.is_draining(leader) {
             return Err(MetadataError::IneligibleLeader(leader));
         }
         let next = match choose(old, leader, self.image) {

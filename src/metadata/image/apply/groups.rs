@@ -31,13 +31,13 @@ impl Change<'_> {
         if partition_for(&change.group, partitions) != change.coordinator.partition {
             return Err(MetadataError::StaleGroup);
         }
-        let groups = &mut self.image.groups.groups;
-        let current = groups.get(&change.group);
+        let current = self.image.groups.groups.get(&change.group);
         if current.map_or(0, |group| group.revision) != change.expected || change.revision <= change.expected {
             return Err(MetadataError::StaleGroup);
         }
         let Some(write) = &change.write else {
-            groups.remove(&change.group);
+            self.image.remember_flows(&ConfigResource::Group(change.group.clone()));
+            self.image.groups.groups.remove(&change.group);
             self.image.history.lost_progress.remove(&change.group);
             let (group, generation) = (change.group.clone(), NO_GENERATION);
             self.events.push(Event::GroupChanged { group, generation, members: 0 });
@@ -52,7 +52,8 @@ impl Change<'_> {
             let (group, generation) = (change.group.clone(), write.header.epoch());
             self.events.push(Event::GroupChanged { group, generation, members });
         }
-        groups.insert(change.group.clone(), Arc::new(next));
+        self.image.remember_flows(&ConfigResource::Group(change.group.clone()));
+        self.image.groups.groups.insert(change.group.clone(), Arc::new(next));
         Ok(())
     }
 

@@ -109,6 +109,9 @@ impl Change<'_> {
                 self.name_of(*copy)
             ));
         }
+        for copy in leaving.iter().filter(|id| self.image.mirrors.is_read_only(**id)) {
+            self.image.require_unprotected(&self.name_of(*copy), "it cannot be deleted")?;
+        }
         for id in leaving {
             let name = self.name_of(id);
             self.edit_link(link, |link| link.removed_topics.extend([name]))?;

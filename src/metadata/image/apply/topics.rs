@@ -74,6 +74,10 @@ impl Change<'_> {
     }
 
     pub(super) fn delete_topic(&mut self, id: TopicId) -> Result<TopicId, MetadataError> {
+        let name = self.image.topic(id).ok_or(MetadataError::UnknownTopic)?.name.clone();
+        self.image.require_unprotected(&name, "it cannot be deleted")?;
+        self.image.forget_flows_into(&name);
+        self.image.remember_flows(&ConfigResource::Topic(name));
         let topic = self.image.topics.remove(&id).ok_or(MetadataError::UnknownTopic)?;
         self.image.topic_ids.remove(&topic.name);
         self.forget_mirror_topic(id, &topic.name);

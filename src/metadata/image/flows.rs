@@ -1,0 +1,72 @@
+//! Tells to which topics the brokers copy a topic's records: a schedule's target, and dead-letter topics with copies.
+//! The readers of those topics need the records' schemas.
+//!
+//! The records outlive a schedule and a group's members. So `apply` notes a flow before each change that may end it.
+
+use super::root::Image;
+use crate::command::ConfigResource;
+use crate::group_change::GroupMember;
+use crate::levels::Feature;
+use highwater_config::share::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
+use highwater_proto::metadata::Flow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The most flows that the image remembers. The oldest gives way.
+const FLOWS_MAX: usize = 4_096;
+
+impl Image {
+    /// Returns the topics that may hold records of the `sources`, also by way of other topics.
+    pub fn topics_fed_by<'a>(&'a self, sources: Vec<&'a str>) -> BTreeSet<&'a str> {
+        let present = self.configs.overrides.keys().flat_map(|resource| self.flows_of(resource));
+        let past = self.flows.flows.iter().map(|flow| (flow.source.as_str(), flow.target.as_str()));
+        let flows = BTreeSet::from_iter(present.chain(past));
+        let (mut found, mut waiting) = (BTreeSet::new(), sources);
+        while let Some(next) = waiting.pop() {
+            let targets = flows.range((next, "")..).take_while(|(from, _)| *from == next).map(|(_, to)| *to);
+            waiting.extend(targets.filter(|target| found.insert(*target)));
+        }
+        found
+    }
+
+    /// Returns the sources and targets of a schedule topic, or of a share group's present members.
+    fn flows_of<'a>(&'a self, resource: &'a ConfigResource) -> BTreeSet<(&'a str, &'a str)> {
+        let own = self.configs.own(resource);
+        match resource {
+            ConfigResource::Topic(name) => {
+                BTreeSet::from_iter(self.schedule_target(name).map(|to| (name.as_str(), to)))
+            }
+            ConfigResource::Group(name) if DEAD_LETTER_COPY.stored_or_default(own) => {
+                let target = own(DEAD_LETTER_TOPIC.name()).filter(|topic| self.configs.accepts_dead_letters(topic));
+                let members = self.groups.groups.get(name).into_iter().flat_map(|group| group.members.values());
+                let sources = members.filter_map(|member| match &**member {
+                    GroupMember::Share(member) => Some(&member.subscribed_topics),
+                    _ => None,
+                });
+                sources.flatten().filter_map(|source| Some((source.as_str(), target?))).collect()
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn remember_flows(&mut self, resource: &ConfigResource) {
+        if self.schemas.subjects.is_empty() || !self.allows(Feature::Flows) {
+            return;
+        }
+        let existing = (self.flows_of(resource).into_iter())
+            .filter(|(source, target)| self.topic_ids.contains_key(*source) && self.topic_ids.contains_key(*target))
+            .map(|(source, target)| Flow { source: source.into(), target: target.into() });
+        let new = Vec::from_iter(existing.filter(|flow| !self.flows.flows.contains(flow)));
+        if !new.is_empty() {
+            let flows = &mut Arc::make_mut(&mut self.flows).flows;
+            flows.extend(new);
+            flows.drain(..flows.len().saturating_sub(FLOWS_MAX));
+        }
+    }
+
+    pub(super) fn forget_flows_into(&mut self, deleted: &str) {
+        if self.flows.flows.iter().any(|flow| flow.target == deleted) {
+            Arc::make_mut(&mut self.flows).flows.retain(|flow| flow.target != deleted);
+        }
+    }
+}
