@@ -124,6 +124,8 @@ fn is_allowed_read(line: &str) -> bool {
 fn entry(line: &str, node: i32) -> Option<AuditEntry> {
     let fields: Value = serde_json::from_str(line).ok()?;
     let text = |name: &str| fields[name].as_str().unwrap_or_default().to_string();
+    let losses = fields["losses"].as_array().into_iter().flatten();
+    let reasons = Vec::from_iter([&fields["reason"]].into_iter().chain(losses).filter_map(Value::as_str));
     Some(AuditEntry {
         at_ms: reader::time_ms(fields["time"].as_str()?)?,
         node,
@@ -132,7 +134,7 @@ fn entry(line: &str, node: i32) -> Option<AuditEntry> {
         action: fields["method"].as_str()?.to_string(),
         object: if fields["object"].is_null() { String::new() } else { fields["object"].to_string() },
         result: text("result"),
-        reason: text("reason"),
+        reason: reasons.join("; "),
     })
 }
 

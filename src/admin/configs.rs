@@ -1,5 +1,6 @@
 //! The `Configs` service. It describes and checks configs with the same functions as Kafka's requests.
 
+use crate::losses::finder::Finder;
 use highwater_admin_api::role::{CallerRole, Role};
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
@@ -7,11 +8,12 @@ use highwater_admin_context::parts::AdminParts;
 use highwater_config::definition::{Change, Kind};
 use highwater_config::dynamic::change_of;
 use highwater_ids::BrokerId;
-use highwater_metadata::command::ConfigResource;
+use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::config_edit::{self, ConfigEdit, Operation};
 use highwater_metadata::config_view::{self, DescribedConfig, Source};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
+use highwater_metadata::losses::{LOSSES_WAIT, LossyChange};
 use highwater_proto::admin::configs_server::Configs;
 use highwater_proto::admin::{
     AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse,
@@ -22,12 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-mod losses;
-
 const BROKER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(3));
 
 pub(crate) struct ConfigsService {
     pub parts: Arc<AdminParts>,
+    pub losses: Arc<Finder>,
 }
 
 impl Configs for ConfigsService {
@@ -50,28 +51,41 @@ impl Configs for ConfigsService {
     }
 
     async fn alter(&self, request: Request<AlterConfigsRequest>) -> Reply<AlterConfigsResponse> {
-        let role = CallerRole::of(&request);
-        let AlterConfigsRequest { topic, group, broker, set, unset, validate_only } = request.into_inner();
-        let sets = set.iter().map(|(name, value)| ConfigEdit { name, operation: Operation::Set, value: Some(value) });
-        let unsets = unset.iter().map(|name| ConfigEdit { name, operation: Operation::Delete, value: None });
-        let edits: Vec<ConfigEdit<'_>> = sets.chain(unsets).collect();
+        let (role, request) = (CallerRole::of(&request), request.into_inner());
+        let names = Vec::from_iter(request.set.keys().chain(&request.unset));
         // These decide which clients are trusted.
-        if let Some(edit) = edits.iter().find(|edit| change_of(edit.name) == Change::PerBroker) {
-            role.require(Role::Admin, &format!("changing {}", edit.name))?;
+        if let Some(name) = names.iter().find(|name| change_of(name) == Change::PerBroker) {
+            role.require(Role::Admin, &format!("changing {name}"))?;
         }
         let image = self.parts.proven_image().await?;
-        let resource = resource(&image, topic.clone(), group, broker)?;
-        let defaults = edits.iter().filter(|_| resource == ConfigResource::BrokerDefault);
-        let remarks = defaults.filter_map(|edit| overriding_brokers(&image, edit.name)).collect();
-        let change = config_edit::change(&image, &self.parts.config.kafka, self.parts.me(), resource, &edits)
-            .map_err(|error| errors::of_intent(&error))?;
-        self.parts.submit_one(Intent::SetConfigs { changes: vec![change], validate_only }).await?;
-        let losses = match topic.filter(|_| validate_only) {
-            Some(topic) => losses::of_unset(&image, &self.parts.config, self.parts.groups.get(), &topic, &unset).await,
-            None => Vec::new(),
+        let change = change(&self.parts, &image, &request)?;
+        let defaults = if change.resource == ConfigResource::BrokerDefault { names } else { Vec::new() };
+        let remarks = defaults.iter().filter_map(|name| overriding_brokers(&image, name)).collect();
+        let intent = Intent::SetConfigs { changes: vec![change.clone()], validate_only: request.validate_only };
+        let altering = async {
+            self.parts
+                .submit_one(intent)
+                .await
+                .map(|()| Response::new(AlterConfigsResponse { losses: Vec::new(), remarks }))
         };
-        Ok(Response::new(AlterConfigsResponse { losses, remarks }))
+        if !request.validate_only {
+            return self.losses.noting(LossyChange::Configs(change), altering).await;
+        }
+        let mut response = altering.await?;
+        let losses = self.losses.find_one(LossyChange::Configs(change), LOSSES_WAIT).await;
+        response.get_mut().losses = losses.into_iter().map(|loss| loss.description).collect();
+        Ok(response)
     }
+}
+
+pub(crate) fn change(parts: &AdminParts, image: &Image, request: &AlterConfigsRequest) -> Result<ConfigChange, Status> {
+    let AlterConfigsRequest { topic, group, broker, set, unset, .. } = request;
+    let sets = set.iter().map(|(name, value)| ConfigEdit { name, operation: Operation::Set, value: Some(value) });
+    let unsets = unset.iter().map(|name| ConfigEdit { name, operation: Operation::Delete, value: None });
+    let (edits, resource) =
+        (Vec::from_iter(sets.chain(unsets)), resource(image, topic.clone(), group.clone(), *broker)?);
+    config_edit::change(image, &parts.config.kafka, parts.me(), resource, &edits)
+        .map_err(|error| errors::of_intent(&error))
 }
 
 /// Names the brokers on which the default of this config has no effect.

@@ -17,7 +17,7 @@
 //! |---|---|
 //! | `cluster`, `brokers`, `quorum`, `balance`, `access`, `quotas`, `configs`, `schemas` | the image; the controller |
 //! | `topics`, `records`, `reassignments`, `moves` | the image, and the replicas of partitions |
-//! | `groups`, `transactions` | coordinators and leaders, on this node or on others |
+//! | `groups`, `transactions`, `losses` | coordinators and leaders, on this node or on others |
 //! | `mirrors` | the links' sources, and the brokers that copy them |
 //! | `audit`, `client_metrics` | all nodes |
 //! | `doctor` | the crate `doctor` |
@@ -38,6 +38,7 @@ mod doctor;
 mod events;
 pub mod gate;
 mod groups;
+mod losses;
 mod messages;
 mod metrics;
 mod mirrors;

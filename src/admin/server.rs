@@ -13,6 +13,8 @@ use super::gate::protection::Protection;
 use super::gate::service::Gate;
 use super::gate::visitor::Visitor;
 use super::groups::GroupsService;
+use super::losses::finder::Finder;
+use super::losses::service::LossesService;
 use super::messages::CallMemory;
 use super::metrics::Metrics;
 use super::metrics::counts::{self, Counts};
@@ -39,6 +41,7 @@ use highwater_budget::{Portion, Share, pool};
 use highwater_cluster::recovery::recoverer::Recoverer;
 use highwater_config::node::ListenerConfig;
 use highwater_doctor::examiner::Examiner;
+use highwater_metadata::losses::LossFinder;
 use highwater_platform::network;
 use highwater_platform::stop::stopped;
 use highwater_platform::tls::connections::{ConnectionLimits, Connections};
@@ -156,18 +159,21 @@ impl AdminPort {
     }
 
     /// Starts the services. While the node is ready, health is SERVING and `/readyz` answers 200. Events for `/metrics`
-    /// are counted from this call on.
-    pub fn serve(self, parts: AdminParts, recoverer: Recoverer) -> BoxFuture<(), io::Error> {
+    /// are counted from this call on. Returns the finder of losses, which the Kafka listeners use too.
+    pub fn serve(self, parts: AdminParts, recoverer: Recoverer) -> BoxFuture<Arc<dyn LossFinder>, io::Error> {
         Box::pin(async move {
-            let router = services(Arc::new(parts), recoverer, self.stop, self.ready).await?;
+            let parts = Arc::new(parts);
+            let losses = Arc::new(Finder::new(parts.clone()));
+            let router = services(parts, losses.clone(), recoverer, self.stop, self.ready).await?;
             self.router.get_or_init(|| router);
-            Ok(())
+            Ok(losses as Arc<dyn LossFinder>)
         })
     }
 }
 
 async fn services(
     parts: Arc<AdminParts>,
+    losses: Arc<Finder>,
     recoverer: Recoverer,
     stop: watch::Receiver<bool>,
     ready: watch::Receiver<HealthState>,
@@ -190,8 +196,9 @@ async fn services(
         .with(api::quorum_server::QuorumServer::new(QuorumService { parts: shared() }))
         .with(api::recovery_server::RecoveryServer::new(RecoveryService(recoverer)))
         .with(api::upgrade_server::UpgradeServer::new(UpgradeService { parts: shared() }))
-        .with(api::topics_server::TopicsServer::new(TopicsService { parts: shared() }))
-        .with(api::configs_server::ConfigsServer::new(ConfigsService { parts: shared() }))
+        .with(api::topics_server::TopicsServer::new(TopicsService { parts: shared(), losses: losses.clone() }))
+        .with(api::configs_server::ConfigsServer::new(ConfigsService { parts: shared(), losses: losses.clone() }))
+        .with(api::losses_server::LossesServer::new(LossesService(losses)))
         .with(api::quotas_server::QuotasServer::new(QuotasService { parts: shared() }))
         .with(api::doctor_server::DoctorServer::new(doctor))
         .with(api::audit_server::AuditServer::new(AuditService::new(shared())))

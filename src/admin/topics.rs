@@ -1,5 +1,6 @@
 //! The `Topics` service.
 
+use crate::losses::finder::Finder;
 use highwater_admin_context::audit_notes::RefusedItems;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
@@ -12,6 +13,7 @@ use highwater_metadata::config_edit;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::{Intent, IntentAnswer, PartitionsIntent, TopicIntent, TopicOutcome};
+use highwater_metadata::losses::LossyChange;
 use highwater_proto::admin::topics_server::Topics;
 use highwater_proto::admin::{
     self as proto, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicRequest, CreateTopicResponse,
@@ -25,13 +27,14 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 mod elections;
-mod purge;
+pub(crate) mod purge;
 
 /// How long the other nodes may take to report their offsets.
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
 
 pub(crate) struct TopicsService {
     pub parts: Arc<AdminParts>,
+    pub losses: Arc<Finder>,
 }
 
 impl Topics for TopicsService {
@@ -86,8 +89,11 @@ impl Topics for TopicsService {
     async fn delete(&self, request: Request<DeleteTopicRequest>) -> Reply<DeleteTopicResponse> {
         let name = request.into_inner().name;
         let id = errors::find_topic(&*self.parts.proven_image().await?, &name)?.id;
-        self.outcome(Intent::DeleteTopics { topics: vec![id] }).await?;
-        Ok(Response::new(DeleteTopicResponse { id: id.to_string() }))
+        let deletion = async {
+            self.outcome(Intent::DeleteTopics { topics: vec![id] }).await?;
+            Ok(Response::new(DeleteTopicResponse { id: id.to_string() }))
+        };
+        self.losses.noting(LossyChange::Delete(id), deletion).await
     }
 
     async fn create_partitions(&self, request: Request<CreatePartitionsRequest>) -> Reply<CreatePartitionsResponse> {
@@ -102,9 +108,15 @@ impl Topics for TopicsService {
     }
 
     async fn purge(&self, request: Request<proto::PurgeTopicRequest>) -> Reply<proto::PurgeTopicResponse> {
-        let results = purge::purge(&self.parts, request.into_inner()).await?;
-        let refused = RefusedItems(results.iter().filter(|result| result.refused.is_some()).count());
-        Ok(refused.with(proto::PurgeTopicResponse { results }))
+        let (request, image) = (request.into_inner(), self.parts.proven_image().await?);
+        let change = purge::lossy_change(errors::find_topic(&image, &request.name)?, &request);
+        let purging = async {
+            let results = purge::purge(&self.parts, request.clone()).await?;
+            let refused = RefusedItems(results.iter().filter(|result| result.refused.is_some()).count());
+            Ok(refused.with(proto::PurgeTopicResponse { results }))
+        };
+        // The node that forwards the call has noted the losses.
+        if request.forwarded { purging.await } else { self.losses.noting(change, purging).await }
     }
 
     async fn elect_leaders(&self, request: Request<ElectLeadersRequest>) -> Reply<ElectLeadersResponse> {

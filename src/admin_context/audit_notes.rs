@@ -15,6 +15,10 @@ impl RefusedItems {
     }
 }
 
+/// The losses of a successful change, for people.
+#[derive(Clone)]
+pub struct NotedLosses(pub Vec<String>);
+
 /// The result of a streaming call. The headers of its response say Ok before its work has begun.
 #[derive(Clone)]
 pub struct StreamResult(watch::Receiver<Option<Status>>);

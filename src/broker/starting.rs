@@ -143,7 +143,7 @@ impl StartedParts {
             tls: self.tls.clone(),
             config: self.config.clone(),
         };
-        admin_port
+        let losses = admin_port
             .serve(parts, recoverer.clone())
             .await
             .map_err(|source| port_error(&self.config.admin_listener, source))?;
@@ -203,6 +203,7 @@ impl StartedParts {
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
             controller: AuditedChannel::new(channel.clone()),
+            losses,
             audit,
             groups,
             transactions,

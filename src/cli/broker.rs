@@ -86,7 +86,7 @@ pub async fn run(broker: Broker, access: &ClusterAccess, format: Format) -> anyh
     match broker.command {
         Command::List => list(&mut access.brokers().await?, format).await,
         Command::CanStop(command) => can_stop::run(command, access, format).await,
-        Command::Config(command) => dynamic_configs::run(command, access, format).await,
+        Command::Config(command) => dynamic_configs::run(command, false, access, format).await,
         Command::Disks => super::disks::list(access, format).await,
         Command::Drain { broker, wait } => {
             let mut brokers = access.brokers().await?;

@@ -1,9 +1,9 @@
 //! `highwater topic config`, `group config` and `broker config`: list, set, unset.
 
 use super::cluster_access::{AdminChannel, ClusterAccess, call_error};
-use super::json;
 use super::options::{by_name, name_and_value};
 use super::output::{self, Format, Table};
+use super::{json, losses};
 use clap::{Args, Subcommand};
 use highwater_config::{broker, definition, group, topic};
 use highwater_proto::admin::configs_client::ConfigsClient;
@@ -75,6 +75,7 @@ pub(crate) enum Target {
 
 pub(crate) async fn run<T: Args + Into<Target>>(
     command: Command<T>,
+    yes: bool,
     access: &ClusterAccess,
     format: Format,
 ) -> anyhow::Result<()> {
@@ -93,11 +94,9 @@ pub(crate) async fn run<T: Args + Into<Target>>(
         target.check_names(&names)?;
     }
     let values = by_name(set)?;
-    if let Target::Topic(topic) = &target {
-        super::tier::disable::confirm_deletion(access, topic, &values, &unset, validate_only).await?;
-    }
     let ListConfigsRequest { topic, group, broker, .. } = target.request();
     let request = AlterConfigsRequest { topic, group, broker, set: values, unset, validate_only };
+    losses::confirm_configs(access, &request, yes).await?;
     let response = client.alter(request).await.map_err(call_error)?.into_inner();
     response.remarks.iter().for_each(|remark| output::note(remark));
     // The change is made, even if its broker is down and cannot tell the values in force.

@@ -40,6 +40,7 @@ pub mod group_lag;
 pub mod interrupt;
 pub mod json;
 pub mod log;
+mod losses;
 pub mod mirror;
 pub mod options;
 pub mod output;

@@ -11,7 +11,6 @@ mod verify;
 pub use self::args::Mirror;
 use self::args::{Command, NewLink, Target};
 use self::calls::{client, mirror_error};
-pub(crate) use self::last_copy::confirm_deletion;
 use super::cluster_access::ClusterAccess;
 use super::output::{self, Format};
 use highwater_proto::admin::{ChangeMirrorRequest, CreateMirrorRequest, DeleteMirrorRequest, ReverseMirrorRequest};

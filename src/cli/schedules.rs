@@ -2,7 +2,6 @@
 
 use super::cluster_access::ClusterAccess;
 use super::group::redrive::topics::{TOPIC_RESOURCE, config_of};
-use super::output;
 use anyhow::{Context, bail};
 use highwater_client::any_broker::AnyBroker;
 use highwater_config::schedule::{TARGET, target_in};
@@ -73,24 +72,6 @@ pub(crate) async fn check_is_schedule(access: &ClusterAccess, topic: &str) -> an
 /// Returns the number of partitions that a new topic with these configs needs, if it is a schedule topic.
 pub(crate) async fn partitions_of_target(access: &ClusterAccess, configs: &HashMap<String, String>) -> Option<i32> {
     describe(access, target_in(|name| configs.get(name))?.trim()).await?.partitions.len().try_into().ok()
-}
-
-/// Warns if deleting records of the topic may cancel scheduled ones, and returns whether it did.
-pub(crate) async fn warn_of_deletion(access: &ClusterAccess, topic: &str) -> bool {
-    let schedules = describe(access, topic).await.map(|found| found.schedules).unwrap_or_default();
-    let Some(own) = schedules.iter().find(|it| it.topic == topic && (it.unknown || it.scheduled + it.uncounted > 0))
-    else {
-        return false;
-    };
-    let count = match own.unknown {
-        true => "an unknown number of".to_string(),
-        false => format!("as many as {}", thousands(own.scheduled + own.uncounted)),
-    };
-    output::note(&format!(
-        "warning: this deletes {count} scheduled records, which topic {} will never get",
-        own.target
-    ));
-    true
 }
 
 /// Returns `None` if the topic does not exist, or the admin port does not tell.

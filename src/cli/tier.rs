@@ -14,8 +14,7 @@ use std::time::Duration;
 
 mod check;
 mod claim;
-pub(crate) mod disable;
-pub(crate) mod disks;
+mod disable;
 mod ranges;
 mod repair;
 mod status;

@@ -3,8 +3,9 @@
 use super::cluster_access::{ClusterAccess, call_error};
 use super::options::{by_name, name_and_value};
 use super::output::{self, Format, Table, list, or_dash, or_unknown};
-use super::{json, mirror, waiting_letters};
+use super::{json, losses};
 use clap::{Args, Subcommand};
+use highwater_proto::admin::find_losses_request::Change;
 use highwater_proto::admin::{
     CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, DescribeTopicResponse,
     Partition,
@@ -112,6 +113,9 @@ Examples:
         /// dead records, or the topic is a mirror whose source may no longer have the records
         #[arg(long)]
         yes: bool,
+        /// Print what would be lost, and delete nothing
+        #[arg(long, conflicts_with = "yes")]
+        dry_run: bool,
     },
 }
 
@@ -161,11 +165,13 @@ pub async fn run(topic: Topic, access: &ClusterAccess, format: Format) -> anyhow
             }
         }
 
-        Command::Delete { name, yes } => {
-            let mut topics = access.topics().await?;
-            waiting_letters::confirm_for_topic(access, &name, yes, |_| Some(i64::MAX)).await?;
-            mirror::confirm_deletion(access, &name, yes).await?;
-            let deleted = topics.delete(DeleteTopicRequest { name: name.clone() }).await.map_err(call_error)?;
+        Command::Delete { name, dry_run: true, .. } => {
+            losses::dry_run(access, Change::DeleteTopic(DeleteTopicRequest { name }), format).await
+        }
+        Command::Delete { name, yes, .. } => {
+            let request = DeleteTopicRequest { name: name.clone() };
+            losses::confirm_removal(access, &name, Change::DeleteTopic(request.clone()), yes).await?;
+            let deleted = access.topics().await?.delete(request).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({"name": name, "id": deleted.into_inner().id})),
                 Format::Table => output::line(format!("deleted topic {name}")),

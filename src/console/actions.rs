@@ -3,7 +3,9 @@
 use super::call::Call;
 use super::fields::Fields;
 use highwater_admin_api::access::{acl_message, sentence};
-use highwater_config::topic::CLEANUP_POLICY;
+use highwater_config::topic::is_retention_config;
+use highwater_config::topic_tiering;
+use highwater_proto::admin::find_losses_request::Change;
 use highwater_proto::admin::*;
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
@@ -36,6 +38,11 @@ pub(crate) fn call(action: &str, form: &Fields) -> Result<Call, String> {
         }
         "set-config" | "unset-config" => to("Configs/Alter", &config_change(action == "set-config", form)?),
         "set-retention" => to("Configs/Alter", &config_change(form.is_set("value"), form)?),
+        "preview-delete" => dry_run(Change::DeleteTopic(DeleteTopicRequest { name: form.required("topic")? })),
+        "preview-purge" => {
+            dry_run(Change::PurgeTopic(PurgeTopicRequest { name: form.required("topic")?, ..Default::default() }))
+        }
+        "preview-retention" => dry_run(Change::AlterConfigs(config_request(form.is_set("value"), form)?)),
         "send-record" => to("Records/Send", &record(form)?),
 
         "preview-reset" => to("Groups/ResetOffsets", &offset_reset(form.required("group")?, false, form)?),
@@ -139,15 +146,22 @@ fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
 
 /// Tells whether a change of this config of a topic or broker can delete records.
 pub(crate) fn deletes_records(config: &str) -> bool {
-    let config = config.strip_prefix("log.").unwrap_or(config);
-    config.starts_with("retention.") || config == CLEANUP_POLICY.name()
+    is_retention_config(config) || config == topic_tiering::ENABLE.name()
+}
+
+fn dry_run(change: Change) -> Call {
+    to("Losses/Find", &FindLossesRequest { change: Some(change) })
 }
 
 fn config_change(is_set: bool, form: &Fields) -> Result<AlterConfigsRequest, String> {
-    let (topic, broker, name) = (form.optional("topic"), form.number("broker")?, form.required("name")?);
-    if deletes_records(&name) {
-        confirmed(form, if topic.is_some() { "topic" } else { "name" })?;
+    if deletes_records(&form.required("name")?) {
+        confirmed(form, if form.optional("topic").is_some() { "topic" } else { "name" })?;
     }
+    config_request(is_set, form)
+}
+
+fn config_request(is_set: bool, form: &Fields) -> Result<AlterConfigsRequest, String> {
+    let (topic, broker, name) = (form.optional("topic"), form.number("broker")?, form.required("name")?);
     let mut request = AlterConfigsRequest { topic, broker, ..Default::default() };
     if is_set {
         request.set.insert(name, form.text("value"));

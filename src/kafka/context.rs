@@ -7,6 +7,7 @@ use super::throttle_state::ThrottleState;
 use highwater_client_metrics::collector::Collector;
 use highwater_config::node::NodeConfig;
 use highwater_metadata::leadership_proof::LeadershipProof;
+use highwater_metadata::losses::LossFinder;
 use highwater_metadata::quorum::Quorum;
 use highwater_registry::Registry;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -28,6 +29,7 @@ pub struct Services {
     pub controller: AuditedChannel,
     /// `None` if this node writes no audit log.
     pub audit: Option<AuditLog>,
+    pub losses: Arc<dyn LossFinder>,
     pub groups: highwater_group::coordinator::Coordinator,
     pub transactions: highwater_transaction::coordinator::Coordinator,
     pub shares: highwater_share::manager::Shares,

@@ -1,6 +1,7 @@
 //! Calls the handler that a request's header asks for, and encodes its answer as a frame.
 
 use super::audit::pending::audited;
+use super::audit::requests::audited_purge;
 use super::authorize::verdict;
 use super::context::RequestContext;
 use super::error_counts::{count_code, count_errors};
@@ -139,7 +140,9 @@ pub(crate) fn start(context: &RequestContext, header: &Header, body: Bytes) -> R
         API_VERSIONS => later!(cluster::api_versions::handle),
         CREATE_TOPICS => worded!(topics::create_delete::create),
         DELETE_TOPICS => worded!(topics::create_delete::delete),
-        DELETE_RECORDS => audited!(topics::delete_records::delete),
+        DELETE_RECORDS => {
+            respond!(|request| audited_purge(&context, request, |it| topics::delete_records::delete(&context, it)))
+        }
         INIT_PRODUCER_ID => later!(produce::init_producer_id::handle),
         ADD_PARTITIONS_TO_TXN => later!(transactions::add::partitions),
         ADD_OFFSETS_TO_TXN => later!(transactions::add::offsets),

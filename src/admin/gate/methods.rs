@@ -139,6 +139,7 @@ fn listed(path: &str) -> Option<Method> {
         "Topics/Create" => change(Operator, fields!(CreateTopicRequest: name, partitions, validate_only)),
         "Topics/Delete" => change(Operator, fields!(DeleteTopicRequest: name)),
         "Topics/Purge" => change(Operator, fields!(PurgeTopicRequest: name, partitions, before_offset)),
+        "Losses/Find" => read(Operator, Some(dry_run)),
         "Quotas/List" => read(Operator, None),
         "Quotas/Alter" => change(Operator, Some(quotas)),
         "Topics/CreatePartitions" => change(Operator, fields!(CreatePartitionsRequest: topic, count, validate_only)),
@@ -214,6 +215,15 @@ fn listed(path: &str) -> Option<Method> {
         "Audit/List" => read(Admin, None),
         "Doctor/ListBundleFiles" => read(Admin, fields!(ListBundleFilesRequest: node)),
         _ => return None,
+    })
+}
+
+fn dry_run(bytes: &[u8]) -> Option<Value> {
+    use find_losses_request::Change;
+    Some(match FindLossesRequest::decode(bytes).ok()?.change? {
+        Change::DeleteTopic(request) => json!({ "delete_topic": request.name }),
+        Change::PurgeTopic(request) => json!({ "purge_topic": request.name }),
+        Change::AlterConfigs(request) => json!({ "alter_configs": configs(&request.encode_to_vec()) }),
     })
 }
 

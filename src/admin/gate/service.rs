@@ -7,7 +7,7 @@ use super::methods::{self, Effect, Method};
 use super::protection::Protection;
 use crate::router::{self, AdminRouter};
 use highwater_admin_api::role::{CallerRole, Role};
-use highwater_admin_context::audit_notes::{RefusedItems, StreamResult};
+use highwater_admin_context::audit_notes::{NotedLosses, RefusedItems, StreamResult};
 use highwater_platform::tls::connections::ConnectionInfo;
 use highwater_security::audit::entry::{Class, Entry};
 use serde_json::json;
@@ -97,6 +97,7 @@ impl Gate {
             });
         } else {
             set_result(&mut call.entry, &status);
+            call.entry.set_losses(response.extensions().get::<NotedLosses>().into_iter().flat_map(|noted| &noted.0));
             call.entry.refused_items = response.extensions().get::<RefusedItems>().map(|refused| refused.0);
         }
         Ok(response)

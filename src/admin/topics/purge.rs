@@ -5,6 +5,7 @@ use highwater_admin_context::nodes::{CallError, CallTerms, join_each};
 use highwater_admin_context::parts::AdminParts;
 use highwater_ids::{BrokerId, Offset};
 use highwater_metadata::image::topics::Topic;
+use highwater_metadata::losses::LossyChange;
 use highwater_platform::{clock, threads};
 use highwater_proto::admin::{PurgeResult, PurgeTopicRequest};
 use highwater_proto::rpc;
@@ -17,18 +18,15 @@ use tonic::Status;
 const REPLICAS_WAIT: Duration = Duration::from_secs(12);
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(15));
 
+/// The caller has proven that the image is current.
 pub(crate) async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {
     if request.before_offset.is_some_and(|offset| offset < 0) {
         return Err(Status::invalid_argument("the offset is negative; leave it out to delete all records"));
     }
-    let (image, name) = (parts.proven_image().await?, &request.name);
+    let (image, name) = (parts.image(), &request.name);
     let topic = deletion::deletable_topic(&image, &parts.config, name).map_err(|why| errors::of_purge(name, why))?;
-    let numbers: BTreeSet<i32> = match request.partitions.is_empty() {
-        true => (0..).take(topic.partitions.len()).collect(),
-        false => request.partitions.iter().copied().collect(),
-    };
     let mut by_leader: BTreeMap<Option<BrokerId>, Vec<i32>> = BTreeMap::new();
-    for number in numbers {
+    for number in numbers(topic, &request) {
         let partition = image.partition_by_name(name, number);
         let partition = partition.ok_or_else(|| Status::not_found(format!("there is no partition {name}-{number}")))?;
         let leader = if request.forwarded { Some(parts.me()) } else { partition.leader };
@@ -39,6 +37,18 @@ pub(crate) async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Res
     let mut results = Vec::from_iter(join_each(purges).await.into_iter().flat_map(|(_, results)| results));
     results.sort_by_key(|result| result.partition);
     Ok(results)
+}
+
+pub(crate) fn lossy_change(topic: &Topic, request: &PurgeTopicRequest) -> LossyChange {
+    let before = request.before_offset.map(Offset);
+    LossyChange::Purge(topic.id, numbers(topic, request).into_iter().map(|number| (number, before)).collect())
+}
+
+fn numbers(topic: &Topic, request: &PurgeTopicRequest) -> BTreeSet<i32> {
+    match request.partitions.is_empty() {
+        true => (0..).take(topic.partitions.len()).collect(),
+        false => request.partitions.iter().copied().collect(),
+    }
 }
 
 /// Purges the partitions that one broker leads.

@@ -1,15 +1,12 @@
 //! `highwater topic config`. It asks before an inherited config deletes records, because the command does not show that
 //! value.
 
-use crate::cluster_access::{ClusterAccess, call_error};
-use crate::confirmation;
+use crate::cluster_access::ClusterAccess;
 use crate::dynamic_configs::{self, Command, TopicName};
-use crate::output::{self, Format};
+use crate::output::Format;
 use anyhow::ensure;
 use clap::Args;
 use highwater_config::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS};
-use highwater_proto::admin::AlterConfigsRequest;
-use highwater_proto::admin::configs_client::ConfigsClient;
 
 const DELETING_CONFIGS: [&str; 3] = [RETENTION_MS.name(), RETENTION_BYTES.name(), CLEANUP_POLICY.name()];
 
@@ -24,21 +21,8 @@ pub(crate) struct Config {
 }
 
 pub(crate) async fn run(Config { command, yes }: Config, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    match &command {
-        Command::Unset { target, names, .. } if names.iter().any(|name| DELETING_CONFIGS.contains(&name.as_str())) => {
-            let (topic, unset) = (&target.topic, names.clone());
-            let request =
-                AlterConfigsRequest { topic: Some(topic.clone()), unset, validate_only: true, ..Default::default() };
-            let checked = ConfigsClient::new(access.admin().await?).alter(request).await.map_err(call_error)?;
-            let losses = checked.into_inner().losses;
-            for loss in &losses {
-                output::note(&format!("warning: topic {topic} inherits the brokers' value, and {loss}"));
-            }
-            if !losses.is_empty() && !yes {
-                confirmation::ask(topic, "nothing was changed")?;
-            }
-        }
-        _ => ensure!(!yes, "--yes applies only when you unset {}; leave it out", DELETING_CONFIGS.join(", ")),
-    }
-    dynamic_configs::run(command, access, format).await
+    let is_deleting = |name: &String| DELETING_CONFIGS.contains(&name.as_str());
+    let may_ask = matches!(&command, Command::Unset { names, .. } if names.iter().any(is_deleting));
+    ensure!(may_ask || !yes, "--yes applies only when you unset {}; leave it out", DELETING_CONFIGS.join(", "));
+    dynamic_configs::run(command, yes, access, format).await
 }

@@ -2,10 +2,11 @@
 
 use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, or_dash};
-use crate::{cells, json, waiting_letters};
+use crate::{cells, json, losses};
 use anyhow::ensure;
 use clap::Args;
 use highwater_proto::admin::PurgeTopicRequest;
+use highwater_proto::admin::find_losses_request::Change;
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -22,15 +23,18 @@ pub(crate) struct Purge {
     /// dead records of a share group that have no copy in a dead letter
     #[arg(long)]
     yes: bool,
+    /// Print what would be lost, and delete nothing
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
 }
 
 pub(crate) async fn run(purge: Purge, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
-    let Purge { name, partition: partitions, before_offset, yes } = purge;
-    let deleted_below = |partition: i32| {
-        (partitions.is_empty() || partitions.contains(&partition)).then_some(before_offset.unwrap_or(i64::MAX))
-    };
-    waiting_letters::confirm_for_topic(access, &name, yes, deleted_below).await?;
+    let Purge { name, partition: partitions, before_offset, yes, dry_run } = purge;
     let request = PurgeTopicRequest { name: name.clone(), partitions, before_offset, forwarded: false };
+    if dry_run {
+        return losses::dry_run(access, Change::PurgeTopic(request), format).await;
+    }
+    losses::confirm_removal(access, &name, Change::PurgeTopic(request.clone()), yes).await?;
     let results = access.topics().await?.purge(request).await.map_err(call_error)?.into_inner().results;
     if format == Format::Json {
         output::json(&json!({ "name": name, "partitions": json::list(&results) }))?;

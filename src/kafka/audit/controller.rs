@@ -1,5 +1,6 @@
 //! Sends the intents of a client to the controller, and audits them.
 
+use super::losses;
 use super::pending::Pending;
 use crate::context::RequestContext;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError, SubmitFuture};
@@ -16,8 +17,9 @@ impl RequestContext {
 
 impl ClientChannel {
     pub(crate) async fn submit(&self, intent: Intent, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
+        let intent = losses::of_intent(&self.0, intent, timeout).await;
         let pending = Pending::begin(&self.0, &intent);
-        pending.finish(self.0.services.controller.0.submit(intent, timeout).await)
+        pending.finish(self.0.services.controller.0.submit(intent.change, timeout).await)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The audit lines of changes that go through the controller.
 
 use super::lines::{self, ItemResult};
+use super::losses::WithLosses;
 use super::objects::{self, ITEMS_MAX, topic_name};
 use super::pending::Change;
 use crate::context::RequestContext;
@@ -13,11 +14,11 @@ use serde_json::{Value, json};
 
 type Submitted = Result<IntentAnswer, SubmitError>;
 
-impl Change for Intent {
+impl Change for WithLosses<Intent> {
     type Response = Submitted;
 
     fn is_audited(&self, _: &RequestContext) -> bool {
-        match self {
+        match &self.change {
             Intent::CreateTopics { validate_only, .. }
             | Intent::CreatePartitions { validate_only, .. }
             | Intent::SetConfigs { validate_only, .. } => !validate_only,
@@ -26,11 +27,17 @@ impl Change for Intent {
         }
     }
 
+    fn has_losses(&self) -> bool {
+        self.has_any()
+    }
+
     fn write_lines(&self, context: &RequestContext, before: &Image, response: Option<&Submitted>) {
-        let line = |place: usize, object: &dyn Fn() -> Value| lines::change(context, result(response, place), object);
+        let line = |place: usize, object: &dyn Fn() -> Value| {
+            lines::lossy_change(context, result(response, place), &mut self.of(place), object)
+        };
         let partition =
             |id: TopicPartition| json!({ "topic": topic_name(before, id.topic), "partition": id.partition });
-        match self {
+        match &self.change {
             Intent::CreateTopics { topics, .. } => each(topics, &line, |topic| {
                 json!({
                     "topic": topic.name,
@@ -47,8 +54,10 @@ impl Change for Intent {
             }
             Intent::SetConfigs { changes, .. } => {
                 for (place, change) in changes.iter().enumerate() {
+                    let mut lost = self.of(place);
                     for (name, value) in &change.set {
-                        line(place, &|| objects::config(&change.resource, name, value.as_deref()));
+                        let object = || objects::config(&change.resource, name, value.as_deref());
+                        lines::lossy_change(context, result(response, place), &mut lost, &object);
                     }
                 }
             }
@@ -56,7 +65,7 @@ impl Change for Intent {
             Intent::ElectPreferred { partitions } | Intent::ElectUnclean { partitions } => {
                 each(partitions, &line, |id| {
                     let mut object = partition(*id);
-                    object["unclean"] = json!(matches!(self, Intent::ElectUnclean { .. }));
+                    object["unclean"] = json!(matches!(self.change, Intent::ElectUnclean { .. }));
                     object
                 })
             }

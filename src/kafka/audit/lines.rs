@@ -2,6 +2,8 @@
 
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
+use highwater_metadata::losses;
+use highwater_proto::admin::Loss;
 use highwater_security::audit::entry::{Class, Entry};
 use highwater_security::identity::Proof;
 use highwater_wire::apis;
@@ -13,11 +15,24 @@ pub(super) type ItemResult = Option<Result<(), ErrorReply>>;
 
 /// Writes the line of one item. Refused items have a budget, because they cost their client nothing.
 pub(super) fn change(context: &RequestContext, result: ItemResult, object: &dyn Fn() -> Value) {
-    let Some(log) = &context.services.audit else { return };
+    lossy_change(context, result, &mut &[][..], object);
+}
+
+/// Like [`change`]. Unless the item was refused, this also logs the losses and empties them, so that only one line of a
+/// topic has them.
+pub(super) fn lossy_change(
+    context: &RequestContext,
+    result: ItemResult,
+    lost: &mut &[Loss],
+    object: &dyn Fn() -> Value,
+) {
     let is_refused = matches!(&result, Some(Err(error)) if !is_outcome_unknown(error.code));
-    let class = if is_refused { Class::Refused } else { Class::Change };
+    let (class, lost) = if is_refused { (Class::Refused, &[][..]) } else { (Class::Change, std::mem::take(lost)) };
+    losses::log(lost);
+    let Some(log) = &context.services.audit else { return };
     log.record(class, &context.identity.principal.to_string(), None, |caller| {
         let mut entry = entry(context, class, caller, &method(context), object());
+        entry.set_losses(lost.iter().map(|loss| &loss.description));
         match result {
             Some(Ok(())) => entry.set_result("Ok", ""),
             Some(Err(error)) => entry.set_result(&format!("{:?}", error.code), &error.message),

@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Handlers reach the controller only through `controller`, so no change of the metadata goes around the log.
+//! `losses` adds what a deletion, a purge or a change of configs loses.
 
 pub mod channel;
 pub(super) mod commit_streaks;
@@ -14,6 +15,7 @@ mod controller;
 mod intents;
 pub(super) mod lines;
 pub(super) mod logins;
+mod losses;
 mod objects;
 pub(super) mod pending;
-mod requests;
+pub(super) mod requests;

@@ -13,6 +13,11 @@ pub(crate) trait Change: Clone {
         true
     }
 
+    /// Losses go to the log even on a node without an audit log.
+    fn has_losses(&self) -> bool {
+        false
+    }
+
     /// Writes one line for each item. `before` has the names of topics that the change deletes. `response` is `None`
     /// if the client has left.
     fn write_lines(&self, context: &RequestContext, before: &Image, response: Option<&Self::Response>);
@@ -29,7 +34,10 @@ impl<'a, C: Change> Pending<'a, C> {
     pub(crate) fn begin(context: &'a RequestContext, change: &C) -> Pending<'a, C> {
         let services = &context.services;
         let is_audited = services.audit.is_some() && !context.is_replica_listener && change.is_audited(context);
-        Pending { context, change: is_audited.then(|| (change.clone(), services.quorum.image())) }
+        Pending {
+            context,
+            change: (is_audited || change.has_losses()).then(|| (change.clone(), services.quorum.image())),
+        }
     }
 
     pub(crate) fn finish(mut self, response: C::Response) -> C::Response {

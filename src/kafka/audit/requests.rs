@@ -1,8 +1,10 @@
 //! The audit lines of changes that a broker makes without the controller: in logs, groups and loggers.
 
 use super::lines::{self, ItemResult};
+use super::losses::{self, WithLosses};
 use super::objects::topic_name;
-use super::pending::Change;
+use super::pending::{Change, Pending};
+use crate::authorize::proof::Authorized;
 use crate::authorize::share_groups::redrive_in;
 use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
@@ -37,19 +39,34 @@ impl<'a> PartitionCodes<'a> {
     }
 }
 
-impl Change for DeleteRecordsRequest {
+/// Runs the handler of DeleteRecords, once the losses of the request are known.
+pub(crate) async fn audited_purge<F: Future<Output = DeleteRecordsResponse>>(
+    context: &RequestContext,
+    authorized: Authorized<DeleteRecordsRequest>,
+    handler: impl FnOnce(Authorized<DeleteRecordsRequest>) -> F,
+) -> DeleteRecordsResponse {
+    let pending = Pending::begin(context, &losses::of_purge(context, authorized.request.clone()).await);
+    pending.finish(handler(authorized).await)
+}
+
+impl Change for WithLosses<DeleteRecordsRequest> {
     type Response = DeleteRecordsResponse;
+
+    fn has_losses(&self) -> bool {
+        self.has_any()
+    }
 
     fn write_lines(&self, context: &RequestContext, _: &Image, response: Option<&DeleteRecordsResponse>) {
         let mut codes = PartitionCodes::default();
         for topic in response.iter().flat_map(|response| &response.topics) {
             codes.add(&topic.name, topic.partitions.iter().map(|row| (row.partition_index, row.error_code)));
         }
-        for topic in &self.topics {
+        for (place, topic) in self.change.topics.iter().enumerate() {
+            let mut lost = self.of(place);
             for asked in &topic.partitions {
                 let (name, partition) = (topic.name.as_str(), asked.partition_index);
                 let object = || json!({ "topic": name, "partition": partition, "before_offset": asked.offset });
-                lines::change(context, codes.result(name, partition), &object);
+                lines::lossy_change(context, codes.result(name, partition), &mut lost, &object);
             }
         }
     }

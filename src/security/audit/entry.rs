@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::net::SocketAddr;
 
 const TEXT_BYTES_MAX: usize = 512;
+const LOSSES_MAX: usize = 100;
 
 /// Each class but `Change` has a budget of lines, so that cheap calls cannot quickly push changes out of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -42,6 +43,8 @@ pub struct Entry {
     reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused_items: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<String>,
 }
 
 impl Entry {
@@ -61,12 +64,17 @@ impl Entry {
             result: "Cancelled".into(),
             reason: "the caller left before the answer; a change may have been made".into(),
             refused_items: None,
+            losses: Vec::new(),
         }
     }
 
     pub fn set_object(&mut self, object: Option<Value>) {
         self.object = object;
         self.object.iter_mut().for_each(shorten_texts);
+    }
+
+    pub fn set_losses<'a>(&mut self, losses: impl Iterator<Item = &'a String>) {
+        self.losses = losses.take(LOSSES_MAX).map(|loss| shortened(loss)).collect();
     }
 
     pub fn set_client_id(&mut self, client_id: &str) {

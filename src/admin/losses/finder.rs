@@ -1,0 +1,81 @@
+//! Runs the checks side by side, so that a silent node hides only the losses that it alone knows.
+
+use super::inquiry::Inquiry;
+use super::{copies, queues, records};
+use crate::mirrors::service::MirrorsService;
+use futures::future::BoxFuture;
+use highwater_admin_context::audit_notes::NotedLosses;
+use highwater_admin_context::errors::Reply;
+use highwater_admin_context::parts::AdminParts;
+use highwater_backup::service::TierService;
+use highwater_metadata::losses::{self, LOSSES_WAIT, LossFinder, LossyChange};
+use highwater_platform::clock;
+use highwater_proto::admin::Loss;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tonic::Code;
+
+/// The searches of one node that hold descriptions of groups at a time.
+const GROUP_SURVEYS_MAX: usize = 2;
+
+pub(crate) struct Finder {
+    pub parts: Arc<AdminParts>,
+    mirrors: MirrorsService,
+    tier: TierService,
+    group_surveys: Semaphore,
+}
+
+/// Logs the losses when it is dropped, so also if the caller leaves before the result.
+struct Unlogged(Vec<Loss>);
+
+impl Drop for Unlogged {
+    fn drop(&mut self) {
+        losses::log(&self.0);
+    }
+}
+
+impl LossFinder for Finder {
+    fn find<'a>(&'a self, changes: &'a [LossyChange], wait: Duration) -> BoxFuture<'a, Vec<Vec<Loss>>> {
+        Box::pin(async move {
+            let inquiry =
+                Inquiry { parts: self.parts.clone(), image: self.parts.image(), deadline: clock::now() + wait };
+            let (mut all, of_schedules, of_queues, of_copies) = tokio::join!(
+                records::count(&inquiry, changes),
+                records::of_schedules(&inquiry, changes),
+                queues::find(&inquiry, &self.group_surveys, changes),
+                copies::find(&inquiry, &self.mirrors, &self.tier, changes),
+            );
+            for more in [of_schedules, of_queues, of_copies] {
+                all.iter_mut().zip(more).for_each(|(losses, more)| losses.extend(more));
+            }
+            all
+        })
+    }
+}
+
+impl Finder {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> Finder {
+        let (mirrors, tier) = (MirrorsService::new(parts.clone()), TierService::new(parts.clone()));
+        Finder { parts, mirrors, tier, group_surveys: Semaphore::new(GROUP_SURVEYS_MAX) }
+    }
+
+    pub(crate) async fn find_one(&self, change: LossyChange, wait: Duration) -> Vec<Loss> {
+        self.find(&[change], wait).await.pop().unwrap_or_default()
+    }
+
+    /// Makes a change. Unless it is refused, its losses go to the log and to the call's audit line.
+    pub(crate) async fn noting<T>(&self, change: LossyChange, make: impl Future<Output = Reply<T>>) -> Reply<T> {
+        let mut losses = Unlogged(self.find_one(change, LOSSES_WAIT).await);
+        let mut reply = make.await;
+        match &mut reply {
+            Ok(response) => {
+                let descriptions = losses.0.iter().map(|loss| loss.description.clone());
+                response.extensions_mut().insert(NotedLosses(descriptions.collect()));
+            }
+            Err(status) if matches!(status.code(), Code::Unknown | Code::DeadlineExceeded) => {}
+            Err(_) => losses.0.clear(),
+        }
+        reply
+    }
+}
