@@ -1,5 +1,6 @@
 //! Stories in which two features meet, such as a recovery and a link.
 
+mod doors;
 mod forming;
 mod replicas;
 mod table;

@@ -4,10 +4,15 @@ use super::cluster::{DEADLINE, FixedNodes};
 use super::format_three::{cli, json};
 use super::{released, surface, write_lines};
 use crate::config_round_trip::{assert_round_trip, listed};
+use crate::security::fixture::Connection;
 use crate::support::wait_for;
 use highwater::config::{broker, dynamic, group, topic};
 use highwater::metadata::levels::{Feature, Level};
 use highwater::metadata::needed_features::of_config;
+use kafka_protocol::ResponseError::InvalidConfig;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -83,7 +88,33 @@ pub fn check_configs_at_level_four(nodes: &FixedNodes) {
     }
     let change = ["group", "config", "set", "workers", "highwater.share.order=key"];
     assert!(run(&change).stderr().contains("cluster upgrade finalize"));
+    let long_lock = ["group", "config", "set", "workers", "share.record.lock.duration.ms=3600000"];
+    assert!(run(&long_lock).stderr().contains("cluster upgrade finalize"), "0.4.0 would cut the lock to a minute");
+    check_that_only_gated_items_fail(nodes);
     cli(nodes, "cluster upgrade finalize");
     run(&change).assert_ok("a config of level 5");
+    run(&long_lock).assert_ok("a lock of level 5");
     json(nodes, "topic describe from-schedule");
+}
+
+fn check_that_only_gated_items_fail(nodes: &FixedNodes) {
+    let mut connection = Connection::open(nodes.bootstrap().split(',').next().expect("an address"));
+    let topics = [("gated", "highwater.protected"), ("ungated", "preallocate")].map(|(name, config)| {
+        let config = CreatableTopicConfig::default().with_name(config.into()).with_value(Some("true".into()));
+        let topic = CreatableTopic::default().with_name(TopicName(name.into())).with_configs(vec![config]);
+        topic.with_num_partitions(1).with_replication_factor(1)
+    });
+    let created =
+        connection.call(5, &CreateTopicsRequest::default().with_topics(topics.into()).with_validate_only(true));
+    assert_eq!(Vec::from_iter(created.topics.iter().map(|row| row.error_code)), [InvalidConfig.code(), 0]);
+    let topics =
+        [("archive", "highwater.protected"), ("copy-archive", "highwater.balance.pinned")].map(|(name, config)| {
+            let config = AlterableConfig::default().with_name(config.into()).with_value(Some("true".into()));
+            AlterConfigsResource::default()
+                .with_resource_type(2)
+                .with_resource_name(name.into())
+                .with_configs(vec![config])
+        });
+    let altered = connection.call(1, &IncrementalAlterConfigsRequest::default().with_resources(topics.into()));
+    assert_eq!(Vec::from_iter(altered.responses.iter().map(|row| row.error_code)), [InvalidConfig.code(), 0]);
 }

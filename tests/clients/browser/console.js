@@ -42,6 +42,7 @@ class Console {
   /** Fills in the open dialog and sends it. */
   async submit(fields) {
     await this.fill(fields);
+    await this.page.locator("dialog[open] .preview[aria-busy]").waitFor({ state: "detached" });
     await this.page.locator("dialog[open] footer button:not([data-close])").click();
   }
 
