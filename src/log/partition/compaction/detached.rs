@@ -5,7 +5,7 @@ use super::key_map::KeyMap;
 use super::pass::note_keys;
 use super::survivors::{Fate, Rules, Survivors};
 use crate::partition::transactions::types::AbortedTransaction;
-use highwater_ids::Offset;
+use highwater_ids::{LeaderEpoch, Offset};
 use highwater_records::batch::{self, BatchHeader};
 use std::ops::Range;
 
@@ -18,7 +18,11 @@ pub struct KeyReader {
 }
 
 /// Removes the records that have a newer one, those of aborted transactions, and expired tombstones.
-pub struct BatchFilter(Survivors);
+pub struct BatchFilter {
+    survivors: Survivors,
+    /// The leader epoch of the last batch that was judged.
+    epoch: LeaderEpoch,
+}
 
 impl KeyReader {
     pub fn new(map_bytes_max: usize, keys_max: u64, dirty: Range<Offset>) -> KeyReader {
@@ -53,23 +57,24 @@ impl KeyReader {
             compacted_end: self.dirty.start,
             unverified_end: Offset::ZERO,
         };
-        BatchFilter(Survivors::new(self.newest, rules))
+        BatchFilter { survivors: Survivors::new(self.newest, rules), epoch: LeaderEpoch::NONE }
     }
 }
 
 impl BatchFilter {
     /// Returns the offset below which the pass leaves no two records of one key.
     pub fn covered_end(&self) -> Offset {
-        self.0.covered_end()
+        self.survivors.covered_end()
     }
 
     /// Returns the time from which a later pass can remove the tombstones that this one has left.
     pub fn tombstones_due_ms(&self) -> Option<i64> {
-        self.0.waiting.map(|waiting| waiting.horizon_ms)
+        self.survivors.waiting.map(|waiting| waiting.horizon_ms)
     }
 
     /// Passes the surviving batches to `keep`, and returns whether any batch has changed. All batches from the log
-    /// start on must come, in their order. The batch that ends at `end` stays, without records if need be.
+    /// start on must come, in their order. The first batch of each leader epoch and the batch that ends at `end` stay,
+    /// without records if need be.
     pub fn filter(
         &mut self,
         batches: &[u8],
@@ -80,7 +85,9 @@ impl BatchFilter {
         let (aborted, mut is_changed) = (aborted_batches(aborted), false);
         for batch in batch::batches(batches).map_while(Result::ok) {
             let (header, bytes) = (&batch.header, batch.of(batches));
-            let fate = self.0.judge(header, bytes, &aborted, header.end_offset() == end);
+            // After a download, replicas compare their logs by the offsets at which the epochs begin.
+            let begins_epoch = std::mem::replace(&mut self.epoch, header.leader_epoch) != header.leader_epoch;
+            let fate = self.survivors.judge(header, bytes, &aborted, begins_epoch || header.end_offset() == end);
             is_changed |= fate != Fate::Stays;
             match fate {
                 Fate::Stays => keep(header, bytes),

@@ -1,7 +1,7 @@
 //! Compaction in the bucket.
 
 use super::world::{World, request};
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, LeaderEpoch, Offset};
 use highwater_records::builder::BatchBuilder;
 use highwater_records::control::Outcome;
 use std::collections::BTreeMap;
@@ -61,4 +61,20 @@ async fn a_consumer_is_not_sent_to_a_follower_for_records_that_were_compacted_in
     let is_sent_on = |offset| world.partition(1).redirect(&request(offset), &[BrokerId(3)]).is_some();
     assert!(world.partition(3).read(&request(0)).is_err());
     assert_eq!([0, 10].map(is_sent_on), [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_download_knows_the_epochs_whose_records_were_compacted_away() {
+    let mut world = World::new(&COMPACTED).await;
+    for _ in 0..3 {
+        (0..5).for_each(|number| drop(world.append(BatchBuilder::new(), number, "key", Some("value"))));
+        world.elect(1, &[1], false);
+    }
+    world.sync().await;
+    assert_eq!(world.partition(1).status().local_start, Offset(15));
+    world.configure(&[("highwater.tier.download", "true")]);
+    world.settle().await;
+    for (epoch, end) in [(0, 5), (1, 10)].map(|(epoch, end)| (LeaderEpoch(epoch), Offset(end))) {
+        assert_eq!(world.partition(1).end_of_epoch(LeaderEpoch::NONE, epoch).unwrap(), Some((epoch, end)));
+    }
 }
