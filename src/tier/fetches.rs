@@ -12,8 +12,9 @@
 //! have. A *reader* is the task that asks, and each connection has one.
 
 use super::error::TierError;
+use super::probe;
 use super::read::{READ_BYTES_MAX, ReadLimits, RemoteBatches, RemoteLog};
-use super::read_queue::ReadQueue;
+use super::read_queue::{Position, ReadQueue};
 use super::remote::{Remote, Urgency};
 use super::segment::BLOCK_BYTES;
 use futures::FutureExt;
@@ -48,8 +49,6 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 const FAILURE_REMEMBERED: Duration = Duration::from_secs(5);
 /// A read copies up to one block beyond the bytes that were asked for.
 const EXTRA_BYTES: usize = BLOCK_BYTES as usize;
-
-type Position = (TopicPartition, Offset);
 
 enum Read {
     Running {
@@ -244,7 +243,8 @@ impl RemoteFetches {
                 let counted = remote.pool.charge(needed);
                 Ok((log.read_within(from, bytes, needed).await?, counted))
             };
-            match self.queue.run(needed, read).await {
+            let probe = async { Box::pin(probe::read(remote.bucket.store())).await.is_ok() };
+            match self.queue.run((log.objects.partition, from), needed, read, probe).await {
                 Err(TierError::NeedsMemory(more)) => needed = more,
                 Err(error) => return Err(error),
                 Ok(((batches, counted), queued)) => {
