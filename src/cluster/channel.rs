@@ -109,6 +109,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::GrowMirrorTopics { .. }
         | Intent::CommitTier { .. }
         | Intent::AlterReassignments { .. }
+        | Intent::ReportDisks(_)
         | Intent::ElectUnclean { .. }
         | Intent::UnregisterBroker { .. }
         | Intent::ChangeVoters(_) => false,

@@ -65,6 +65,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::EnableGroups(_)
         | Intent::Upgrade(_)
         | Intent::Balance(_)
+        | Intent::ReportDisks(_)
         | Intent::ChangeBucket(_)
         | Intent::ChangeByLeaders(_)
         | Intent::ChangeSchemas(_)

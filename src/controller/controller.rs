@@ -142,6 +142,10 @@ impl Controller {
                 self.commit_topics(&image, mirrors::grow_topics(plan)).await
             }
             Intent::CommitTier { broker, changes } => self.commit_results(&image, tiers::plan(broker, changes)).await,
+            Intent::ReportDisks(report) => {
+                let (index, answer) = self.propose(Command::from(change::Kind::Disks(report.into()))).await?;
+                Ok((index, one_result(answer)))
+            }
             Intent::BeginShutdown { broker, epoch } => {
                 let (index, answer) = self.propose(Command::BeginShutdown { broker, epoch }).await?;
                 Ok((index, one_result(answer)))

@@ -11,7 +11,7 @@ use super::command::*;
 use super::group_change::GroupFeature;
 use super::levels::{NeedsLevel, UpgradeRequest};
 use super::mirror_change::{MirrorChange, TopicOrigin};
-use super::tier_change::TierChange;
+use super::tier_change::{DisksReport, TierChange};
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
 use highwater_ids::*;
@@ -141,6 +141,8 @@ pub enum Intent {
     ChangeSchemas(Vec<u8>),
     /// An encoded `HistoryChange`. The sender finds the outcome in the image. Known since 0.6.0.
     ChangeHistory(Vec<u8>),
+    /// Answers one result. Known since 0.6.0.
+    ReportDisks(DisksReport),
     /// An encoded `LeadersChange`. The sender finds the outcome in the image. Known since 0.6.0.
     ChangeByLeaders(Vec<u8>),
 }

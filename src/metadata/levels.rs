@@ -98,6 +98,8 @@ features! {
     6 RecoveryPoints "recovery points in active segments";
     /// Release 0.5 would drop these fields, and take a range of used letters for all letters up to its end.
     6 JobPositions "the workers of locks, and the positions of letters and deliveries";
+    /// Release 0.5 completes moves and gives the bucket up at once, so its image would differ.
+    6 TierNotes "checks before a move or the end of tiering deletes a copy";
     6 Protection "protected topics";
     /// Release 0.5 refuses to elect a drained broker while the leader is alive.
     6 DrainedLeaders "drained brokers that lead in place of a failing disk";

@@ -55,6 +55,7 @@ impl Command {
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
                 Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
                 Some(Kind::AwaitVoters(_)) => Some(Feature::ListedVoters),
+                Some(Kind::Disks(_)) => Some(Feature::TierNotes),
                 Some(Kind::Schemas(_)) => Some(Feature::Schemas),
                 Some(Kind::History(_)) => Some(Feature::Forks),
                 Some(Kind::Leaders(_)) => Some(Feature::StoredPurges),
@@ -96,6 +97,7 @@ impl Intent {
             }
             Intent::GrowMirrorTopics { .. } => Some(Feature::Links),
             Intent::CommitTier { .. } => Some(Feature::Tiering),
+            Intent::ReportDisks(_) => Some(Feature::TierNotes),
             Intent::ChangeBucket(change) => of_bucket_change(change),
             Intent::EnableGroups(groups) => Some(groups.feature()),
             Intent::ChangeSchemas(_) => Some(Feature::Schemas),

@@ -115,7 +115,10 @@ impl Change<'_> {
         let Some(next) = decide(self.image, &topic.name, old) else { return };
         let min_isr = |replicas| self.image.effective_min_isr(&topic.name, replicas);
         let (chosen, began) = (next.leader, next.replicas.is_some());
-        let next = moving::complete(old, next, self.image, min_isr);
+        let next = match moving::needs_bucket_check(partition_id, old, &next, self.image) {
+            true => next,
+            false => moving::complete(old, next, self.image, min_isr),
+        };
         let new = apply_decision(old, next, min_isr);
         if new == *old {
             return;

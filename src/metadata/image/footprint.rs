@@ -47,7 +47,7 @@ impl Image {
     /// Returns the bytes of the parts whose counts tell their size.
     fn counted_bytes(&self) -> usize {
         self.replicas_on.values().map(OrdSet::len).sum::<usize>() * REPLICA_BYTES
-            + self.tiers.partitions.len() * TIERED_PARTITION_BYTES
+            + (self.tiers.partitions.len() + self.tier_notes.0.len()) * TIERED_PARTITION_BYTES
 + self.purges.0.len() * ENTRY_BYTES
             + self.schemas.schemas.len() * SCHEMA_BYTES
             + (self.schemas.subjects.len() + self.schemas.ids.len()) * SMALL_MAP_BYTES

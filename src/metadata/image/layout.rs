@@ -12,6 +12,7 @@
 
 use super::notes::NOTES_AS_CONFIGS;
 use super::root::Image;
+use super::tier_notes::TierNotes;
 use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
 use crate::history::History;
 use crate::levels::{Feature, Level};
@@ -36,6 +37,7 @@ const NOTES: u32 = 5;
 const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
 const HISTORY: u32 = 8;
+const TIER_NOTES: u32 = 11;
 const PURGES: u32 = 12;
 const FLOWS: u32 = 14;
 
@@ -126,6 +128,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (RECOVERIES, image.recoveries.encode_to_vec()),
         (SCHEMAS, encode_schemas(&image.schemas)),
         (HISTORY, image.history.encode()),
+        (TIER_NOTES, image.tier_notes.encode()),
         (PURGES, image.purges.encode()),
         (FLOWS, image.flows.encode_to_vec()),
     ];
@@ -203,6 +206,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             }
             SCHEMAS => image.schemas = Arc::new(Schemas::decode(&read_bytes(from, bytes)?)?),
             HISTORY => image.history = History::decode(&read_bytes(from, bytes)?)?,
+            TIER_NOTES => image.tier_notes = TierNotes::decode(&read_bytes(from, bytes)?)?,
             PURGES => image.purges = Purges::decode(&read_bytes(from, bytes)?)?,
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }

@@ -34,6 +34,7 @@ pub mod retention;
 mod root;
 pub mod schedules;
 mod share_groups;
+pub mod tier_notes;
 pub mod tiers;
 pub mod topics;
 

@@ -5,6 +5,7 @@ use super::brokers::Broker;
 use super::configs::Configs;
 use super::groups::Groups;
 use super::mirrors::Mirrors;
+use super::tier_notes::TierNotes;
 use super::tiers::Tiers;
 use super::topics::{Partition, Topic};
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
@@ -44,6 +45,8 @@ pub struct Image {
     pub mirrors: Mirrors,
     #[serde(skip_serializing)]
     pub tiers: Tiers,
+    #[serde(skip_serializing)]
+    pub tier_notes: TierNotes,
     #[serde(skip_serializing)]
     pub notes: Arc<Notes>,
     #[serde(skip_serializing)]

@@ -9,6 +9,7 @@ use super::transition::{Decision, ReplicaSet, elect, replica_set_of};
 use crate::command::MetadataError;
 use crate::image::Image;
 use crate::image::topics::{Partition, Reassignment, in_sync_to_complete};
+use crate::levels::Feature;
 use highwater_ids::*;
 use std::collections::BTreeSet;
 
@@ -62,6 +63,25 @@ pub(crate) fn cancel(old: &Partition, image: &Image) -> Result<Decision, Metadat
         None => None,
     };
     Ok(Decision { replicas: Some(ReplicaSet { replicas, reassignment: None }), ..Decision::new(isr, leader) })
+}
+
+/// Whether only the leader's report may complete the move. A new replica of a tiered partition begins at the tiered end,
+/// so one that leaves may have the last good copy of older records.
+pub(crate) fn needs_bucket_check(id: TopicPartition, old: &Partition, next: &Decision, image: &Image) -> bool {
+    let reassignment = next.replicas.as_ref().map_or(&old.reassignment, |set| &set.reassignment);
+    !next.is_bucket_checked
+        && reassignment.as_ref().is_some_and(|reassignment| !reassignment.removing.is_empty())
+        && image.allows(Feature::TierNotes)
+        && image.tiers.partitions.get(&id).is_some_and(|entry| entry.has_records())
+}
+
+impl Image {
+    /// Whether the partition's move has all replicas in sync that it needs to complete.
+    pub fn is_move_ready(&self, id: TopicPartition) -> bool {
+        let (Some(topic), Some(old)) = (self.topic(id.topic), self.partition(id)) else { return false };
+        let min_isr = |replicas| self.effective_min_isr(&topic.name, replicas);
+        complete(old, Decision::new(old.isr.clone(), old.leader), self, min_isr).replicas.is_some()
+    }
 }
 
 /// Completes the move if `next` allows it, and otherwise returns `next` as it is. A move is complete when:

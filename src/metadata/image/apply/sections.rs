@@ -15,6 +15,7 @@ impl Change<'_> {
                 Arc::make_mut(&mut self.image.recoveries).awaited_voters = awaited.nodes
             }
             Some(Kind::EndWaitForVoter(node)) => self.image.end_wait_for_voter(BrokerId(node)),
+            Some(Kind::Disks(change)) => self.change_disks(&change)?,
             Some(Kind::Schemas(change)) => {
                 let applied = Arc::make_mut(&mut self.image.schemas).apply(&change);
                 applied.map_err(|refusal| MetadataError::Invalid(refusal.to_string()))?;

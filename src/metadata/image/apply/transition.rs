@@ -24,6 +24,8 @@ pub(crate) struct Decision {
     pub replicas: Option<ReplicaSet>,
     /// Begins a new leader epoch even if the leader stays, so that its knowledge of its followers no longer counts.
     pub begins_epoch: bool,
+    /// The leader has read the records in the bucket that only leaving replicas have, so a move may complete.
+    pub is_bucket_checked: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,7 @@ impl Decision {
             unsynced_lost: false,
             replicas: None,
             begins_epoch: false,
+            is_bucket_checked: false,
         }
     }
 }
@@ -54,10 +57,8 @@ impl Decision {
 /// A changed leader, even to none, begins a new leader epoch. So does a replica that leaves the set: it may be added
 /// again later with an empty log, and a delayed fetch of its old log must not count then.
 pub(crate) fn apply_decision(old: &Partition, next: Decision, min_isr: impl Fn(usize) -> usize) -> Partition {
-    let Decision { isr, leader, lost, unclean, unsynced_lost, replicas, begins_epoch } = next;
-    let ReplicaSet { replicas, reassignment } = replicas.unwrap_or_else(|| replica_set_of(old));
+    let ReplicaSet { replicas, reassignment } = next.replicas.unwrap_or_else(|| replica_set_of(old));
     let min_isr = min_isr(counted_replicas(&replicas, reassignment.as_deref()));
-    let next = Decision { isr, leader, lost, unclean, unsynced_lost, replicas: None, begins_epoch };
     let in_order = |keep: &dyn Fn(BrokerId) -> bool| replicas.iter().copied().filter(|b| keep(*b)).collect();
     let isr: Vec<BrokerId> = in_order(&|b| next.isr.contains(&b));
     assert_eq!(isr.len(), next.isr.len(), "an ISR holds replicas only, each once");
