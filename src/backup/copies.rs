@@ -52,6 +52,11 @@ pub(crate) async fn upload(cluster: &TierCluster, request: UploadCopyRequest) ->
     let (partition, offsets) = (hosted(cluster, &range.topic, range.partition)?, ranges::offsets(&range));
     let objects = cluster.local.objects(partition.id)?;
     let bucket = &objects.remote.bucket;
+    // A replica that has not heard of a fork would upload the records that were lost there.
+    let epoch = cluster.parts.proven_image().await?.partition(partition.id).map(|view| view.leader_epoch);
+    if epoch != Some(partition.status().leader_epoch) {
+        return Err(refused("the partition's leader has just changed; run the command again"));
+    }
     cluster.until_writable().await?;
     let (id, bytes_max) = (name::new_id(request.revision), bucket.segment_bytes());
     // The segment's buffer doubles as it grows.

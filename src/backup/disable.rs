@@ -42,6 +42,13 @@ pub(crate) async fn run(
                      where the partitions begin now"
                 )));
             }
+            let mut numbers = (0..).take(topic.partitions.len());
+            if let Some(number) = numbers.find(|it| image.tier_ending(TopicPartition::new(topic.id, *it)).is_some()) {
+                let waiting_for = format!("{name}-{number} needs the bucket until all its replicas are in sync");
+                progress.send(DisableTierResponse { waiting_for, ..look(&cluster, &image, topic).await }).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+                continue;
+            }
             return Ok(DisableTierResponse { is_complete: true, ..report });
         }
         if !is_downloading {

@@ -10,7 +10,7 @@ use highwater_controller::bucket::ownership::TOPICS_DIRECTORY;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
+use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
 use highwater_platform::store::StoreErrorKind;
@@ -21,7 +21,7 @@ use highwater_tier::checkpoint::storage;
 use highwater_tier::error::TierError;
 use highwater_tier::name;
 use highwater_tier::objects::Objects;
-use highwater_tier::verify::{self, Inventory, Unreadable};
+use highwater_tier::verify::{self, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tonic::Status;
@@ -116,11 +116,9 @@ impl Verifier {
             found = verify::inventory(&objects, &entry).await.map_err(refused)?;
         }
         let mut state = entry.stored.and_then(|stored| stored.state).filter(|_| only.is_empty());
-        if self.bucket.is_read_only()
-            && !found.unlisted.is_empty()
-            && let Some(later) = inventory_of_owner(&objects, entry).await.map_err(refused)?
-        {
-            (found, state) = (later, None);
+        let readable = verify::readable_entry(&self.bucket, id, entry).await.map_err(refused)?;
+        if readable != entry {
+            (found, state) = (verify::inventory(&objects, &readable).await.map_err(refused)?, None);
         }
         if !only.is_empty() {
             found.segments.retain(|it| only.iter().any(|range| range.start < it.end.0 && it.base.0 < range.end));
@@ -224,16 +222,6 @@ impl Verifier {
             self.reported_at = clock::now();
         }
     }
-}
-
-/// Finds a drill's records in the newest manifest, as its reads do, because the bucket's owner deletes older manifests.
-/// Returns `None` if the owner has deleted some of the records too.
-async fn inventory_of_owner(objects: &Objects, entry: TieredPartition) -> Result<Option<Inventory>, TierError> {
-    let Some(stored) = entry.stored else { return Ok(None) };
-    let Some(manifest) = objects.newest_manifest_after(stored.manifest).await? else { return Ok(None) };
-    let later = TieredPartition { stored: Some(TierSummary { manifest, ..stored }), ..entry };
-    let found = verify::inventory(objects, &later).await?;
-    Ok(Some(found).filter(|found| found.segments.first().is_some_and(|first| first.base <= entry.start)))
 }
 
 fn problem_of(error: &TierError) -> String {

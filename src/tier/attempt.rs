@@ -3,8 +3,9 @@
 //! A leader repeats a failed upload every few seconds, each time with new names. Without this, a store that refuses only
 //! the large objects would fill with the small ones.
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, BucketError};
 use highwater_metadata::image::tiers::ObjectId;
+use highwater_platform::store::{Location, StoreErrorKind};
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -29,6 +30,22 @@ pub struct AbandonedObjects {
 impl Attempt {
     pub fn at(revision: u64) -> Attempt {
         Attempt { revision, names: Mutex::default() }
+    }
+
+    /// Looks for the written objects, if the store is a directory. Call it after the last read of the probe object. An
+    /// unmount that began and ended between two such reads has left objects below the mount point.
+    pub async fn confirm_directory(&self, bucket: &Bucket) -> Result<(), BucketError> {
+        if matches!(bucket.config().store.location, Location::Directory(_)) {
+            let names = self.names.lock().clone();
+            for name in names {
+                match bucket.store().size(&name).await {
+                    Ok(_) => {}
+                    Err(error) if error.kind == StoreErrorKind::NotFound => return Err(BucketError::Vanished(name)),
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Notes an object before it is written. An object of an earlier revision is committed, and is not noted.
@@ -62,5 +79,21 @@ impl AbandonedObjects {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_platform::store::Store;
+
+    #[tokio::test]
+    async fn an_object_that_was_written_below_the_mount_point_is_missed() {
+        let (bucket, attempt) = (Bucket::for_tests_with(Store::in_memory(), |_| {}), Attempt::at(1));
+        bucket.store().put("segment", vec!["records".into()]).await.unwrap();
+        attempt.note(ObjectId { revision: 1, random: 1 }, "segment".into());
+        assert_eq!(attempt.confirm_directory(&bucket).await, Ok(()));
+        attempt.note(ObjectId { revision: 1, random: 2 }, "manifest".into());
+        assert_eq!(attempt.confirm_directory(&bucket).await, Err(BucketError::Vanished("manifest".into())));
     }
 }

@@ -66,6 +66,8 @@ pub enum BucketError {
          highwater.tier.url, and a directory must be shared between their machines"
     )]
     OtherStore(String),
+    #[error("the object {0} was just written, and is gone; check that the bucket's directory stays mounted")]
+    Vanished(String),
     #[error("this cluster was restored with --read-only, so it never changes the bucket")]
     ReadOnly,
     #[error(transparent)]

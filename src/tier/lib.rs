@@ -15,7 +15,7 @@
 //! | `remote`, `cache`, `rate_limit`, `counts` | the memory, limits and counters that all partitions share |
 //! | `fetches`, `read_queue`, `read`, `search` | reads by offset and by time |
 //! | `checkpoint` | the metadata from which a cluster is restored |
-//! | `revision`, `compaction`, `rebuild` | the next list of segments |
+//! | `revision`, `compaction`, `rebuild`, `replaced` | the next list of segments |
 //! | `attempt` | the objects that a failed revision leaves behind |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
@@ -38,6 +38,7 @@ pub mod read;
 mod read_queue;
 pub mod rebuild;
 pub mod remote;
+pub mod replaced;
 pub mod revision;
 pub mod scan;
 mod search;

@@ -49,7 +49,7 @@ impl Objects {
         Ok(Some(manifest).filter(|manifest| !manifest.pages.is_empty() || !manifest.segments.is_empty()))
     }
 
-    pub async fn newest_manifest_after(&self, manifest: ObjectId) -> Result<Option<ObjectId>, TierError> {
+    pub(crate) async fn newest_manifest_after(&self, manifest: ObjectId) -> Result<Option<ObjectId>, TierError> {
         let after = object_name(self.partition, manifest, ObjectKind::Manifest);
         let listing = self.store.list(&name::directory(self.partition), Some(&after)).await?;
         let newest = listing.iter().filter_map(|one| name::parse(&one.name)).rfind(|one| one.1 == ObjectKind::Manifest);
@@ -130,7 +130,7 @@ impl Objects {
         TierError::Damaged { name: object_name(self.partition, id, kind), reason }
     }
 
-    async fn range(&self, segment: &SegmentRef, range: Range<u64>) -> Result<Bytes, TierError> {
+    pub(crate) async fn range(&self, segment: &SegmentRef, range: Range<u64>) -> Result<Bytes, TierError> {
         let name = object_name(self.partition, segment.id, ObjectKind::Segment);
         self.store.get_range(&name, range).await.map_err(|error| TierError::of_object(&name, error))
     }

@@ -8,31 +8,73 @@ use super::frame;
 use super::manifest::SegmentRef;
 use super::name::{self, ObjectKind};
 use super::objects::Objects;
+use super::remote::CachedObjects;
 use super::revision::NextRevision;
 use super::scan::transfer_memory;
 use super::segment::{NewSegment, Trailer};
 use super::verify::{self, CHECKS_AT_ONCE};
 use futures::stream::BoxStream;
-use futures::{StreamExt, stream};
-use highwater_ids::Offset;
+use futures::{StreamExt, TryStreamExt, stream};
+use highwater_ids::{LeaderEpoch, Offset};
+use highwater_metadata::history::{Continuity, Position};
+use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
+use highwater_metadata::levels::Feature;
 use highwater_platform::store::{ObjectInfo, Store};
+use highwater_records::batch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The first guess at the size of a trailer.
 const TAIL_BYTES_FIRST: u64 = 32 << 10;
 /// A trailer of this size lists ten million aborted transactions.
 const TAIL_BYTES_MAX: u64 = 256 << 20;
 
+/// Tells a partition's objects from those that hold other records at its offsets.
+pub struct OwnHistory {
+    pub image: Arc<Image>,
+    /// The revisions in which a former owner of the bucket went on, or lost nodes, or an earlier tiering.
+    pub abandoned: Vec<Range<u64>>,
+}
+
+impl OwnHistory {
+    pub(crate) fn has_revision(&self, id: ObjectId) -> bool {
+        !self.abandoned.iter().any(|range| range.contains(&id.revision))
+    }
+
+    /// Whether no fork has taken records of this segment. A leader may have written it just before an unclean election.
+    pub(crate) async fn has_records_of(
+        &self,
+        objects: &CachedObjects,
+        segment: &SegmentRef,
+    ) -> Result<bool, TierError> {
+        let (partition, objects) = (objects.partition, objects.uncached());
+        let is_same = |epoch, offset| self.image.continuity(Position { partition, epoch, offset }) == Continuity::Same;
+        if !self.image.allows(Feature::Forks) || segment.bytes == 0 || is_same(LeaderEpoch(0), segment.end) {
+            return Ok(true);
+        }
+        let reading = async {
+            let from = objects.trailer(segment).await?.blocks.last().map_or(0, |block| block.position);
+            let _memory = transfer_memory(segment.bytes - from).await;
+            let block = objects.range(segment, from..segment.bytes).await?;
+            Ok::<_, TierError>(batch::batches(&block).map_while(Result::ok).last().map(|last| last.header))
+        };
+        match reading.await {
+            Err(error) if error.damaged_object().is_some() => Ok(false),
+            last => Ok(last?.is_some_and(|last| is_same(last.leader_epoch, last.end_offset()))),
+        }
+    }
+}
+
 /// Returns segments that fill `gaps` exactly. Offsets without an object get [`SegmentRef::absent`]. `listed` are the
-/// segments outside of the gaps. Objects of the `abandoned` revisions may hold other records, and are left out.
+/// segments outside of the gaps.
 pub async fn fill(
     next: &NextRevision,
     entry: &TieredPartition,
     gaps: &[Range<Offset>],
     listed: &[SegmentRef],
-    abandoned: &[Range<u64>],
+    history: &OwnHistory,
 ) -> Result<Vec<SegmentRef>, TierError> {
     let Some(stored) = entry.stored else { return Ok(Vec::new()) };
     let store = next.objects.remote.bucket.store();
@@ -40,16 +82,19 @@ pub async fn fill(
     let (mut unknown, mut manifests) = (Vec::new(), Vec::new());
     for object in store.list(&name::directory(next.objects.partition), None).await? {
         match name::parse(&object.name).filter(|(id, _)| id.revision <= stored.manifest.revision) {
-            Some((id, _)) if abandoned.iter().any(|range| range.contains(&id.revision)) => {}
+            Some((id, _)) if !history.has_revision(id) => {}
             Some((id, ObjectKind::Segment)) if !listed.contains(&id) => unknown.push((id, object)),
             Some((id, ObjectKind::Manifest)) => manifests.push(id),
             _ => {}
         }
     }
     // The listing is in the order of the revisions.
-    let (mut by_end, mut described) = (BTreeMap::new(), describe_all(store.clone(), unknown));
-    while let Some(segment) = described.next().await {
-        by_end.extend(segment?.map(|segment| (segment.end, segment)));
+    let (mut by_end, described) =
+        (BTreeMap::new(), describe_all(store.clone(), unknown).try_collect::<Vec<_>>().await?);
+    for segment in described.into_iter().flatten() {
+        if history.has_records_of(&next.objects, &segment).await? {
+            by_end.insert(segment.end, segment);
+        }
     }
     let mut found = Vec::new();
     for gap in gaps {
@@ -110,7 +155,8 @@ async fn left_out_by(
     Ok(doubtful)
 }
 
-async fn copy(next: &NextRevision, segment: &SegmentRef) -> Result<SegmentRef, TierError> {
+/// Copies a segment to a name of the next revision. Returns an absent row if it is missing or damaged.
+pub(crate) async fn copy(next: &NextRevision, segment: &SegmentRef) -> Result<SegmentRef, TierError> {
     let _memory = transfer_memory(segment.object_bytes()).await;
     let (trailer, batches) = match next.objects.uncached().whole_segment(segment).await {
         Err(error) if error.damaged_object().is_some() => {

@@ -1,5 +1,6 @@
 //! Looks whether the bucket has the objects of a partition. No check uses the cache, which outlives a lost object.
 
+use super::bucket::Bucket;
 use super::error::{FormatError, TierError};
 use super::manifest::SegmentRef;
 use super::name::{self, ObjectKind};
@@ -11,7 +12,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_metadata::image::tiers::{ObjectId, TierSummary, TieredPartition};
 use highwater_platform::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -72,6 +73,24 @@ async fn inventory_of(
     found.objects.extend(found.segments.iter().map(|segment| (segment.id, ObjectKind::Segment)));
     found.segments.retain(|segment| segment.end > offsets.start && segment.base < offsets.end);
     Ok(found)
+}
+
+/// Returns the entry whose manifest leads to the records of `entry` now. In a drill that may be the newest manifest,
+/// because the bucket's owner deletes older ones. It is `entry` if the owner has deleted some of the records too.
+pub async fn readable_entry(
+    bucket: &Bucket,
+    id: TopicPartition,
+    entry: TieredPartition,
+) -> Result<TieredPartition, TierError> {
+    let Some(stored) = entry.stored.filter(|_| bucket.is_read_only()) else { return Ok(entry) };
+    let objects = Objects::new(bucket.store(), id);
+    if inventory(&objects, &entry).await?.unlisted.is_empty() {
+        return Ok(entry);
+    }
+    let Some(manifest) = objects.newest_manifest_after(stored.manifest).await? else { return Ok(entry) };
+    let later = TieredPartition { stored: Some(TierSummary { manifest, ..stored }), ..entry };
+    let has_all = inventory(&objects, &later).await?.segments.first().is_some_and(|first| first.base <= entry.start);
+    Ok(if has_all { later } else { entry })
 }
 
 /// Checks segments, and yields the results in their order.

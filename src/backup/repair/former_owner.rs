@@ -11,21 +11,22 @@ use highwater_tier::bucket::Bucket;
 use highwater_tier::checkpoint::error::CheckpointError;
 use highwater_tier::checkpoint::storage;
 use highwater_tier::error::TierError;
-use std::ops::Range;
+use highwater_tier::rebuild::OwnHistory;
+use std::sync::Arc;
 
-/// Whether this cluster has got its bucket by a restore or a claim.
-pub(crate) fn exists(image: &Image) -> bool {
-    image.tiers.bucket.inherited_checkpoint > 0
+/// Whether the bucket may hold other records at the partition's offsets, after a restore, a claim or a fork.
+pub(crate) fn may_have_left_records(image: &Image, id: TopicPartition) -> bool {
+    image.tiers.bucket.inherited_checkpoint > 0 || image.partition(id).is_some_and(|it| it.unclean_epoch.is_some())
 }
 
-/// Returns the revisions that the restores of this cluster and of its ancestors have skipped. Those of a restore are
-/// known while its first checkpoint is kept.
-pub(crate) async fn abandoned_revisions(
+/// The image has the revisions that this cluster has skipped from level 6 on. Those of an earlier restore are known
+/// while its first checkpoint is kept.
+pub(crate) async fn own_history(
     bucket: &Bucket,
-    image: &Image,
+    image: Arc<Image>,
     id: TopicPartition,
-) -> Result<Vec<Range<u64>>, TierError> {
-    let (mut cluster, mut abandoned) = (image.cluster_id, Vec::new());
+) -> Result<OwnHistory, TierError> {
+    let (mut cluster, mut abandoned) = (image.cluster_id, image.skipped_revisions(id));
     let mut listing = storage::list(bucket).await?;
     listing.retain(|kept| kept.number <= image.tiers.bucket.inherited_checkpoint);
     for kept in listing.into_iter().rev() {
@@ -40,5 +41,5 @@ pub(crate) async fn abandoned_revisions(
             _ => {}
         }
     }
-    Ok(abandoned)
+    Ok(OwnHistory { image, abandoned })
 }

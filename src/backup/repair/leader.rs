@@ -15,12 +15,13 @@ use highwater_metadata::tier_change::TierChange;
 use highwater_proto::admin::{RepairPartitionRequest, RepairTierResponse, TierRange, UploadCopyRequest};
 use highwater_records::builder::empty_batch;
 use highwater_replica::partition::Partition;
+use highwater_tier::attempt::Attempt;
 use highwater_tier::error::TierError;
 use highwater_tier::manifest::SegmentRef;
 use highwater_tier::remote::CachedObjects;
 use highwater_tier::revision::NextRevision;
 use highwater_tier::segment::SegmentBuilder;
-use highwater_tier::{rebuild, verify};
+use highwater_tier::{rebuild, replaced, verify};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,11 +78,14 @@ impl Repair {
         let mut refusal = Status::unavailable("the partition has changed meanwhile");
         for _ in 0..ATTEMPTS_MAX {
             let (leader_epoch, entry, stored) = self.current().await?;
+            let attempt = Arc::new(Attempt::at(entry.revision.saturating_add(1)));
+            self.objects.attempt = Some(attempt.clone());
             let (report, stored) = self.write_revision(&entry, stored).await.map_err(refused)?;
             if stored.is_none() {
                 return Ok(report);
             }
             self.cluster.until_writable().await?;
+            attempt.confirm_directory(&self.objects.remote.bucket).await.map_err(refused)?;
             let changes = vec![TierChange { partition: self.partition.id, leader_epoch, start: entry.start, stored }];
             let commit = Intent::CommitTier { broker: self.cluster.parts.me(), changes };
             match self.cluster.parts.submit_one(commit).await {
@@ -136,7 +140,7 @@ impl Repair {
     async fn write_revision(
         &mut self,
         entry: &TieredPartition,
-        stored: TierSummary,
+        mut stored: TierSummary,
     ) -> Result<(RepairTierResponse, Option<TierSummary>), TierError> {
         let mut next = NextRevision::empty(self.objects.clone(), entry);
         let listed = verify::inventory(&self.objects.uncached(), entry).await?;
@@ -145,18 +149,28 @@ impl Repair {
         let gaps = absent.into_iter().map(|one| one.base.max(entry.start)..one.end);
         let gaps = verify::joined(gaps.chain(listed.unlisted.into_iter().map(|list| list.offsets)));
         let mut relisted = Vec::new();
+        let history =
+            former_owner::own_history(&self.objects.remote.bucket, self.cluster.parts.image(), self.partition.id)
+                .await?;
         if !gaps.is_empty() {
-            let (image, bucket) = (self.cluster.parts.image(), &self.objects.remote.bucket);
-            let abandoned = former_owner::abandoned_revisions(bucket, &image, self.partition.id).await?;
-            let found = rebuild::fill(&next, entry, &gaps, &segments, &abandoned).await?;
+            let found = rebuild::fill(&next, entry, &gaps, &segments, &history).await?;
             self.check(found.clone()).await?;
-            if former_owner::exists(&image) {
+            if former_owner::may_have_left_records(&history.image, self.partition.id) {
                 self.prefer_disks(&found, entry.start, stored.compaction.clean_end).await;
             }
             let whole = found.iter().filter(|one| !self.damaged.contains(&one.id));
             relisted = verify::joined(whole.map(|one| one.base.max(entry.start)..one.end));
             segments.extend(found);
             segments.sort_unstable_by_key(|segment| segment.base);
+        }
+        let first_lost = segments.iter().copied().find(|one| self.damaged.contains(&one.id) && !one.is_absent());
+        if let Some(lost) = first_lost.filter(|lost| lost.base < stored.compaction.clean_end)
+            && let Some((list, clean_end)) =
+                replaced::undo_compaction(&next, stored, &segments, &lost, &history).await?
+        {
+            let gone = segments.iter().filter(|one| self.damaged.contains(&one.id) && !list.contains(one));
+            relisted.extend(gone.map(|one| one.base.max(entry.start)..one.end));
+            (segments, stored.compaction.clean_end) = (list, clean_end);
         }
         let has_other_bytes = segments.iter().map(|segment| segment.bytes).sum::<u64>() != stored.bytes;
         let mut mended = self.mend(&next, entry, stored, segments).await?;
@@ -277,6 +291,7 @@ impl Repair {
             }
             let (bytes, trailer_bytes, newest_ms) = (copy.bytes, copy.trailer_bytes, copy.newest_ms);
             let segment = SegmentRef { id, base, end, bytes, trailer_bytes, newest_ms };
+            self.cluster.until_writable().await?;
             verify::check_segment(&self.objects.uncached(), &segment, false).await.map_err(refused)?;
             segments.push(segment);
             base = end;
