@@ -120,6 +120,10 @@ impl LocalNode {
         });
         let (image, canary) = (self.quorum.image(), self.local_partitions.canary().report());
         let partitions = self.local_partitions.all();
+        let without_head = partitions.iter().flat_map(|one| {
+            let name = move |node| format!("{}-{} on node {node}", one.topic, one.id.partition);
+            one.followers_without_head().into_iter().map(name)
+        });
         let failing_upload = partitions
             .iter()
             .filter_map(|one| one.tier_failure().map(|why| format!("{}-{}: {why}", one.topic, one.id.partition)))
@@ -150,6 +154,7 @@ impl LocalNode {
             replica_bytes: partitions.iter().map(|partition| partition.status().size_bytes).sum(),
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
+            replicas_without_head: without_head.take(100).collect(),
             tier_problem: failing_upload.unwrap_or_default(),
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),

@@ -3,7 +3,10 @@
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::storage;
 use highwater_config::topic::TopicConfig;
+use highwater_config::topic_tiering::Tiering;
+use highwater_ids::TopicPartition;
 use highwater_log::config::LogConfig;
+use highwater_metadata::image::Image;
 use highwater_platform::simulated;
 use highwater_platform::tls::connector::Connector;
 use highwater_tier::bucket::Bucket;
@@ -70,6 +73,21 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
     let Some(tiering) = config.tiering else { return whole };
     let (retention_ms, retention_bytes) = (tiering.local_retention_ms, tiering.local_retention_bytes);
     LogConfig { retention_ms, retention_bytes, ages_from_write: true, delete: true, compact: false, ..whole }
+}
+
+/// Returns the config of a partition that still needs the bucket, although its topic is no longer tiered. Its replicas
+/// upload and drop nothing, and download the records that they lack. Returns `None` for any other partition.
+pub(super) fn while_tiering_ends(config: &TopicConfig, image: &Image, id: TopicPartition) -> Option<TopicConfig> {
+    image.tier_ending(id)?;
+    let tiering = Tiering {
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
+        copy_lag_ms: 0,
+        copy_lag_bytes: 0,
+        is_copy_disabled: true,
+        downloads: true,
+    };
+    Some(TopicConfig { tiering: Some(tiering), ..config.clone() })
 }
 
 pub(super) fn untiered_log_config(config: &TopicConfig) -> LogConfig {

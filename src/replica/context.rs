@@ -10,6 +10,8 @@ use arc_swap::ArcSwap;
 use highwater_ids::*;
 use highwater_log::disk::flusher_set::FlusherSet;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::brokers::Broker;
+use highwater_metadata::levels::{Feature, Level};
 use highwater_platform::clock;
 use highwater_tier::fetches::RemoteFetches;
 use highwater_tier::remote::Remote;
@@ -172,8 +174,10 @@ pub(super) struct NodePeers<'a> {
     pub node: &'a ReplicaContext,
     pub image: &'a Image,
     pub partition: TopicPartition,
-    /// The first offset that this node keeps on its disk because the bucket's copy is missing or damaged.
-    pub unconfirmed_at: Option<Offset>,
+    /// The first offset on this node's disk.
+    pub log_start: Offset,
+    /// A move must not complete yet, because it would delete records that were not seen in the bucket.
+    pub holds_move: bool,
 }
 
 impl Peers for NodePeers<'_> {
@@ -192,11 +196,15 @@ impl Peers for NodePeers<'_> {
         self.node.last_fetches.lock().get(&broker).copied()
     }
 
-    fn would_drop_last_copy(&self, broker: BrokerId, log_start: Offset) -> bool {
-        self.unconfirmed_at.is_some_and(|offset| offset < log_start)
-            && self
-                .image
-                .partition(self.partition)
-                .is_some_and(|view| view.adding().contains(&broker) && view.removing().contains(&self.node.broker))
+    fn would_drop_last_copy(&self, broker: BrokerId) -> bool {
+        self.holds_move && self.image.partition(self.partition).is_some_and(|view| view.adding().contains(&broker))
+    }
+
+    fn lacks_head(&self, broker: BrokerId, log_start: Offset) -> bool {
+        // A follower of release 0.5 never copies the head, and would stay out of the ISR for good.
+        let copies = |known: &Broker| Level::of_release(&known.registration.version).has(Feature::TierNotes);
+        log_start > self.log_start
+            && self.image.has_ended_tiering(self.partition)
+            && self.image.brokers.get(&broker).is_some_and(copies)
     }
 }

@@ -226,7 +226,7 @@ impl LeaderState {
         progress.sample_catch_up(if is_in_isr { None } else { Some(log_end) }, now);
         let mut effects = self.advance();
         effects.follower_start = fetch.log_start != start_before;
-        if !self.isr.contains(&fetch.broker) {
+        if !self.isr.contains(&fetch.broker) || peers.lacks_head(fetch.broker, fetch.log_start) {
             effects.propose = self.propose_isr(now, peers);
         }
         effects

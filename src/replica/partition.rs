@@ -38,6 +38,7 @@ mod cleanup;
 pub mod ends;
 pub(super) mod flush;
 mod follow;
+mod head;
 mod memory;
 pub(crate) mod mirror;
 mod nearby;

@@ -14,6 +14,7 @@ use self::failed_opens::{Due, FailedOpens};
 use self::folders::{Deletions, is_assigned, set_strays_aside};
 use self::opening::{Job, Opened, Opener};
 use self::role_changes::apply_all;
+use super::config::while_tiering_ends;
 use super::fetch::fetchers::Fetchers;
 use super::folder_watch::report_lost;
 use super::integrity::{report_failed_opens, resign};
@@ -169,7 +170,12 @@ impl Reconciler {
     async fn show(&mut self, image: Arc<Image>, mut affected: Affected) {
         // Uploads cause no events, because they would crowd out those that people watch.
         if image.tiers.revision != self.image.tiers.revision {
-            affected.partitions.extend(image.tiers.changed_since(&self.image.tiers));
+            for id in image.tiers.changed_since(&self.image.tiers) {
+                affected.partitions.insert(id);
+                if image.has_ended_tiering(id) {
+                    affected.topics.extend(image.topic(id.topic).map(|topic| topic.name.clone()));
+                }
+            }
         }
         self.image = image.clone();
         self.registry.node.contacts.show(&image, &affected.expired, clock::now());
@@ -284,6 +290,7 @@ impl Reconciler {
             let Some(topic) = self.image.topic(id.topic) else { continue };
             let known = self.registry.previous_high_watermarks.lock().get(&id).copied().unwrap_or(Offset::ZERO);
             let config = configs.of(&topic.name);
+            let config = while_tiering_ends(&config, &self.image, id).map_or(config, Arc::new);
             let recovered_end = self.image.recovered_end_on(self.registry.node.broker, id).unwrap_or_default();
             self.opener.open(Job { id, topic: topic.name.as_str().into(), config, known, recovered_end });
         }

@@ -1,9 +1,11 @@
-//! Checks that every node can use the bucket of tiered storage.
+//! Checks that every node can use the bucket of tiered storage, and that replicas are whole without it.
 
 use crate::facts::Facts;
 use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::Warning;
-use highwater_text::words::named;
+use highwater_text::words::{first_listed, named};
+
+const NAMED_MAX: usize = 5;
 
 pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -33,5 +35,29 @@ pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
             .run("highwater tier verify --deep"),
         );
     }
+    findings.extend(ending(facts).into_iter().chain(without_head(facts)));
     findings
+}
+
+fn ending(facts: &Facts) -> Option<Finding> {
+    let image = &facts.image;
+    let ending = image.tiers.partitions.keys().filter(|id| image.tier_ending(**id).is_some());
+    let names: Vec<_> =
+        ending.filter_map(|id| Some(format!("{}-{}", image.topic(id.topic)?.name, id.partition))).collect();
+    (!names.is_empty()).then(|| {
+        let names = first_listed(names, NAMED_MAX);
+        Finding::new(Warning, format!("Tiering is off, but replicas of {names} may lack the oldest records."))
+            .because("Until all replicas have them, those records stay in the bucket, and nothing is compacted.")
+            .mend("The replicas copy them by themselves. Start or remove brokers that are down, and leave room on the disks.")
+            .run("highwater tier status")
+    })
+}
+
+fn without_head(facts: &Facts) -> Option<Finding> {
+    let names: Vec<_> = facts.of_nodes().flat_map(|node| node.replicas_without_head.clone()).collect();
+    (!names.is_empty()).then(|| {
+        Finding::new(Warning, format!("These replicas lack the oldest records: {}.", first_listed(names, NAMED_MAX)))
+            .because("Their topic is no longer tiered, so those records are lost if such a replica leads.")
+            .mend("Keep the leaders running. Replicas of release 0.6 or later copy the records by themselves.")
+    })
 }

@@ -18,8 +18,12 @@ pub(crate) trait Peers {
     fn active(&self, broker: BrokerId) -> Option<BrokerEpoch>;
     /// When the broker's newest fetch came, for any partition. Fetch sessions do not mention unchanged partitions.
     fn last_seen(&self, broker: BrokerId) -> Option<Instant>;
-    /// Whether a broker whose log begins at `log_start` would replace the last good copy of older records by joining.
-    fn would_drop_last_copy(&self, _broker: BrokerId, _log_start: Offset) -> bool {
+    /// Whether the broker could complete a move by joining, and so delete the last good copy of older records.
+    fn would_drop_last_copy(&self, _broker: BrokerId) -> bool {
+        false
+    }
+    /// Whether a broker whose log begins at `log_start` lacks records that it has left to a bucket which is gone.
+    fn lacks_head(&self, _broker: BrokerId, _log_start: Offset) -> bool {
         false
     }
 }

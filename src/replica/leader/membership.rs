@@ -58,7 +58,8 @@ impl LeaderState {
             && follower.broker_epoch.is_some()
             && follower.broker_epoch == peers.active(follower.broker)
             && follower.silence(peers.last_seen(follower.broker), now) <= self.lag_max
-            && !peers.would_drop_last_copy(follower.broker, follower.log_start)
+            && !peers.would_drop_last_copy(follower.broker)
+            && !(self.has_min_isr() && peers.lacks_head(follower.broker, follower.log_start))
     }
 
     /// Chooses the followers that leave the ISR. Those that lag or are silent leave, the worst first, as long as the
@@ -75,8 +76,17 @@ impl LeaderState {
             *at < spare || slowness.standstill > self.lag_max * NEEDED_PATIENCE
         };
         let count = slow.len();
-        let leaving: Vec<_> = slow.into_iter().enumerate().filter(leaves).map(|(_, (_, broker))| broker).collect();
+        let mut leaving: Vec<_> = slow.into_iter().enumerate().filter(leaves).map(|(_, (_, broker))| broker).collect();
         self.has_needed_laggard = leaving.len() < count;
+        // A follower without the oldest records must not lead next. It stays only if producers need it.
+        for follower in self.others.iter().filter(|p| self.isr.contains(&p.broker)) {
+            if leaving.len() < spare
+                && !leaving.contains(&follower.broker)
+                && peers.lacks_head(follower.broker, follower.log_start)
+            {
+                leaving.push(follower.broker);
+            }
+        }
         leaving
     }
 }

@@ -84,6 +84,10 @@ impl Partition {
             (Some(tier), high) => tier.droppable_end(high, now_ms).min(confirmed_end.max(tier.deleted_end())),
             // A mirror follows its source's log start instead, so that it never lacks a record that the source has.
             (None, high) if state.is_read_only_mirror() => state.log.as_ref().map_or(high, PartitionLog::log_start),
+            // A follower that began later than its leader would copy those records again.
+            (None, high) if state.role.is_follower() && self.node.image.load().has_ended_tiering(self.id) => {
+                state.role.leader_log().map_or(Offset::ZERO, |leader| leader.start.min(high))
+            }
             (None, high) => high,
         };
         if let Some(reader) = self.with_log(PartitionLog::reader) {
@@ -116,6 +120,10 @@ impl Partition {
 
     /// Returns how dirty the log is, if it is due for compaction. Waits for the disk.
     pub(crate) fn compaction_due(&self, now_ms: i64) -> Result<Option<Dirtiness>, CompactionError> {
+        // A pass could remove the tombstones of values that are still to be copied.
+        if self.missing_head().is_some() {
+            return Ok(None);
+        }
         if is_internal(&self.topic)
             && let Some(log) = &mut self.state.lock().log
         {

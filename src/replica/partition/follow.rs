@@ -4,6 +4,7 @@ use super::Partition;
 use super::state::actions::PendingActions;
 use super::state::integrity::Step;
 use super::state::role::Role;
+use super::state::tier::common_end;
 use super::state::{PartitionState, epoch_before};
 use crate::error::FollowError;
 use crate::request::{Fetched, Position};
@@ -85,11 +86,14 @@ impl Partition {
                 let filled = state.repair(self, actions, |repair| repair.fill(batches.as_ref(), asked, gaps_end));
                 return filled.ok_or(FollowError::Superseded)?;
             }
+            state.role.note_leader_log(epoch, fetched.log_start, fetched.compaction.removed_tombstones_end);
+            actions.tier = state.tier.is_none() && self.missing_head_in(state).is_some();
             let mut flush = false;
             // A tiered replica keeps its committed records until it has seen them in the bucket itself.
-            let is_committed = state.role.unclean_epoch().is_none() && state.watermarks.high() >= fetched.log_start;
-            let kept_from =
-                state.tier.as_ref().filter(|_| state.role.is_in_sync() || is_committed).map(|tier| tier.deleted_end());
+            let kept_from = state.tiered().and_then(|(tier, copy)| {
+                let committed_end = || common_end(&self.node.image.load(), self.id, copy).min(copy.high_watermark);
+                (copy.role.is_in_sync() || committed_end() >= fetched.log_start).then(|| tier.deleted_end())
+            });
             let leader_start = kept_from.map_or(fetched.log_start, |kept| kept.min(fetched.log_start));
             let log = following(&mut state.log, &state.role, epoch)?;
             let (start_before, before) = (log.log_start(), log.log_end());

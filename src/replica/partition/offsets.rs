@@ -8,6 +8,8 @@ use crate::error::PartitionError;
 use crate::request::{FoundOffset, OffsetSpec};
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::history::{Continuity, Position};
+use highwater_metadata::levels::Feature;
 
 impl Partition {
     /// Returns the timestamp of the newest records, if it can be read. May read from the disk.
@@ -120,7 +122,15 @@ impl Partition {
         let guard = self.state.lock();
         let (log, _) = guard.leading(current_leader_epoch)?;
         let of_source = guard.mirror.as_ref().and_then(|rules| rules.end_of_source_epoch(log, epoch));
-        Ok(of_source.map(|end| (epoch, end)).or_else(|| log.end_of_epoch(epoch)))
+        Ok(of_source.map(|end| (epoch, end)).or_else(|| {
+            let ((found, offset), image) = (log.end_of_epoch(epoch)?, self.node.image.load());
+            // The log knows no epochs below its local start, but the image knows the forks there.
+            let is_in_bucket = guard.tier.is_some() && offset <= log.log_start() && image.allows(Feature::Forks);
+            match is_in_bucket.then(|| image.continuity(Position { partition: self.id, epoch, offset })) {
+                Some(Continuity::PartsAt(end)) => Some((found, end)),
+                _ => Some((found, offset)),
+            }
+        }))
     }
 
     /// Returns the last epoch of this log before `epoch`, and its end, if this node leads in `leader_epoch`.

@@ -51,7 +51,17 @@ impl Partition {
         request: &ReadRequest,
         loaded: Option<LoadedChunk>,
     ) -> Result<(ReadOutcome, Option<ColdRead>), PartitionError> {
-        let (outcome, reader) = self.plan_and_read(request, Reach::PageCache, EmptyBatches::Skipped, loaded)?;
+        self.fetch_with(request, EmptyBatches::Skipped, loaded)
+    }
+
+    /// As [`Partition::fetch`]. A replica that copies the head of the log needs the empty batches too.
+    pub fn fetch_with(
+        &self,
+        request: &ReadRequest,
+        empty_batches: EmptyBatches,
+        loaded: Option<LoadedChunk>,
+    ) -> Result<(ReadOutcome, Option<ColdRead>), PartitionError> {
+        let (outcome, reader) = self.plan_and_read(request, Reach::PageCache, empty_batches, loaded)?;
         let reader = reader.filter(|_| outcome.chunk.rest == Remaining::OnDisk);
         Ok((outcome, reader.map(ColdRead)))
     }

@@ -6,8 +6,7 @@ use super::state::PartitionState;
 use super::state::actions::PendingActions;
 use super::state::mirror::MirrorRules;
 use super::state::tier::TierState;
-use crate::config::log_config;
-use crate::context::NodePeers;
+use crate::config::{log_config, while_tiering_ends};
 use crate::error::PartitionError;
 use crate::leader::isr::ProposalOutcome;
 use crate::leader::{Effects, LeaderState, LeadershipStart};
@@ -43,7 +42,7 @@ impl Partition {
             let leads = view.leader == Some(me);
             if let Some(leader) = state.role.leader_mut().filter(|it| leads && it.epoch() == view.leader_epoch) {
                 state.watermarks.apply(leader.on_image_change(view, min_isr, now), actions);
-                actions.needs_tick = leader.needs_tick();
+                actions.needs_tick = leader.needs_tick() || image.has_ended_tiering(self.id);
             } else if leads && self.prepare_to_lead(state, image, actions) {
                 self.repeat_purges(state, image);
                 self.lead(state, view, min_isr, now, actions);
@@ -109,6 +108,8 @@ impl Partition {
 
     /// Applies a changed topic configuration. Returns the previous durability if it changed.
     pub(crate) fn configure(&self, config: &TopicConfig, image: &Image, now: Instant) -> Option<Durability> {
+        let ending = while_tiering_ends(config, image, self.id);
+        let config = ending.as_ref().unwrap_or(config);
         self.update(|state, actions| {
             state.tier = TierState::configured(state.tier.take(), config);
             if let Some(rules) = &mut state.mirror {
@@ -157,13 +158,12 @@ impl Partition {
         self.update(|state, actions| {
             let waits =
                 state.log.as_ref().is_some_and(|log| state.flushing.keep_limits(log, clock::wall_ms(), actions));
+            let peers = self.peers(state, image);
             let Some(leader) = state.role.leader_mut() else {
                 self.queued_for_tick.store(waits, Ordering::Release);
                 return waits;
             };
             actions.flush |= state.log.as_ref().is_some_and(|log| state.flushing.is_stalled(log));
-            let unconfirmed_at = state.tier.as_deref().and_then(TierState::unconfirmed_at);
-            let peers = NodePeers { node: &self.node, image, partition: self.id, unconfirmed_at };
             let effects = leader.on_tick(now, &peers);
             let again = leader.needs_tick() || waits;
             // Stored under the lock, so that an append after this check lists the partition again.

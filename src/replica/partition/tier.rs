@@ -1,10 +1,13 @@
 //! The calls of a tiered partition. `state/tier` decides, and this file changes the log as it says.
 
 use super::Partition;
-use super::state::tier::{LocalCopy, TierState};
+use super::state::PartitionState;
+use super::state::tier::disks::Disks;
+use super::state::tier::{LocalCopy, TierState, common_end};
+use crate::context::NodePeers;
 use crate::error::FollowError;
 use crate::status::TierStatus;
-use crate::tiering::steps::{BucketStep, Circumstances, CopyStep, LocalStep};
+use crate::tiering::steps::{BucketStep, Circumstances, CopyStep, DisksStep, LocalStep};
 use crate::tiering::upload;
 use highwater_ids::*;
 use highwater_log::error::ReadError;
@@ -50,7 +53,26 @@ impl Partition {
     }
 
     pub(crate) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
+        // A reversal may still cut these records off, and the bucket would bring them back.
+        if self.uncopied_tail().is_some() {
+            return None;
+        }
         self.with_tier(|tier, copy| tier.next_bucket_step(copy, circumstances))?
+    }
+
+    pub(crate) fn next_disks_step(&self, now_ms: i64) -> Option<DisksStep> {
+        let image = self.node.image.load();
+        self.with_tier(|tier, copy| tier.next_disks_step(&Disks::of(self.id, &image, copy)?, now_ms))
+            .unwrap_or_else(|| self.missing_head().map(DisksStep::CopyHead))
+    }
+
+    /// Returns the facts about other brokers by which a leader changes its ISR.
+    pub(super) fn peers<'a>(&'a self, state: &mut PartitionState, image: &'a Image) -> NodePeers<'a> {
+        let holds_move = state.tiered().is_some_and(|(tier, copy)| {
+            tier.is_losing_replicas() && Disks::of(self.id, image, copy).is_none_or(|disks| tier.holds_move(&disks))
+        });
+        let log_start = state.log.as_ref().map_or(Offset::ZERO, |log| log.log_start());
+        NodePeers { node: &self.node, image, partition: self.id, log_start, holds_move }
     }
 
     /// Has the leader upload all records below `offset` as soon as they are stable, regardless of the upload interval
@@ -83,7 +105,8 @@ impl Partition {
 
     /// Returns the offsets whose records this disk has, and which are committed and decided.
     pub fn held_offsets(&self) -> Vec<Range<Offset>> {
-        self.with_tier(|tier, copy| tier.held_offsets(copy)).unwrap_or_default()
+        let image = self.node.image.load();
+        self.with_tier(|tier, copy| tier.held_offsets(copy, common_end(&image, self.id, copy))).unwrap_or_default()
     }
 
     /// Builds a segment from the first `bytes_max` of `offsets`. Returns `None` if this disk lacks them.
@@ -167,10 +190,23 @@ impl Partition {
 
     /// Returns whether the log now begins with `prefix`. Waits for the disk.
     pub(crate) fn prepend(&self, prefix: Prefix) -> io::Result<bool> {
-        self.update(|state, _| match (&state.tier, &mut state.log) {
-            (Some(_), Some(log)) => log.prepend(prefix),
-            _ => Ok(false),
-        })
+        self.prepend_if(prefix, |state| state.tier.is_some())
+    }
+
+    pub(super) fn prepend_if(
+        &self,
+        prefix: Prefix,
+        is_wanted: impl FnOnce(&PartitionState) -> bool,
+    ) -> io::Result<bool> {
+        let is_done = self.update(|state, actions| {
+            let is_wanted = is_wanted(state);
+            // Parked fetches of followers are answered with the new start.
+            actions.high_watermark = true;
+            state.log.as_mut().filter(|_| is_wanted).map_or(Ok(false), |log| log.prepend(prefix))
+        })?;
+        // The leader waits to hear that this replica is whole.
+        let _no_fetcher = self.node.compacted.send(self.id);
+        Ok(is_done)
     }
 
     /// Handles a leader that has the records at this log's end only in the bucket.

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 /// Keeps a command well below the 256 KiB that one Raft entry may have.
 const CHANGES_MAX: usize = 500;
 /// After this time the outcome is unknown. The change may still count, and then fences the partition's next attempt.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Waiting = (TierChange, oneshot::Sender<Result<(), StepError>>);
 

@@ -9,6 +9,7 @@ use highwater_tier::error::TierError;
 use highwater_tier::remote::CachedObjects;
 use highwater_tier::scan::{SegmentScan, transfer_memory};
 use highwater_tier::verify::{self, Unreadable};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +53,10 @@ pub(crate) async fn check_restart(
     if from >= entry.end() {
         return Ok(());
     }
-    let listing = verify::absent_from(objects.remote.bucket.store(), partition.id, entry, from);
+    let listing = async {
+        let entry = verify::readable_entry(&objects.remote.bucket, partition.id, *entry).await?;
+        verify::absent_from(objects.remote.bucket.store(), partition.id, &entry, from).await
+    };
     let wait = if is_shortcut { SHORTCUT_WAIT } else { Duration::MAX };
     let listed = tokio::time::timeout(wait, listing).await.unwrap_or(Err(TierError::TimedOut));
     let matters = |Unreadable { offsets, .. }: &Unreadable| {
@@ -60,6 +64,20 @@ pub(crate) async fn check_restart(
     };
     let checked = listed.and_then(|absent| absent.into_iter().find(matters).map_or(Ok(()), |found| Err(found.error)));
     checked.inspect_err(|_| _ = partition.change_tier(|tier| tier.decline_shortcut())).map_err(StepError::CannotSkip)
+}
+
+/// Downloads and checks the records that a move deletes from their last disk, and notes how far they are whole.
+pub(crate) async fn check_for_move(
+    partition: &Partition,
+    objects: &CachedObjects,
+    entry: &TieredPartition,
+    offsets: Range<Offset>,
+) -> Result<(), StepError> {
+    let entry = verify::readable_entry(&objects.remote.bucket, partition.id, *entry).await?;
+    let checked = verify::check_offsets(objects, &entry, offsets.clone(), true).await;
+    let end = checked.as_ref().err().map_or(offsets.end, |unreadable| unreadable.offsets.start);
+    partition.with_tier(|tier, _| tier.note_seen_for_move(offsets.start..end));
+    Ok(checked.map_err(|unreadable| unreadable.error)?)
 }
 
 fn kept(Unreadable { offsets, error }: Unreadable) -> StepError {
@@ -74,6 +92,7 @@ async fn download(
     log_start: Offset,
     bytes: u64,
 ) -> Result<(), StepError> {
+    let entry = verify::readable_entry(&objects.remote.bucket, partition.id, entry).await?;
     let mut older = verify::segments_of(&objects.uncached(), &entry, entry.start..log_start).await?;
     let (mut segments, mut taken) = (Vec::new(), 0);
     while let Some(segment) = older.pop().filter(|_| taken < bytes) {

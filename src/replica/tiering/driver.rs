@@ -1,11 +1,12 @@
 //! The task that asks the tiered partitions of this node for their next steps, and runs them.
 //!
 //! It asks a partition when that has changed or a step of it has ended, and all of them at the task interval. Each
-//! partition has three lanes, with one step under way in each: for [`LocalStep`]s, [`CopyStep`]s and [`BucketStep`]s.
+//! partition has four lanes, with one step under way in each: for [`LocalStep`]s, [`CopyStep`]s, [`DisksStep`]s and
+//! [`BucketStep`]s.
 
 use super::commits::Commits;
 use super::jobs::Jobs;
-use super::steps::{BucketStep, BucketWork, Circumstances, CopyStep, LocalStep};
+use super::steps::{BucketStep, BucketWork, Circumstances, CopyStep, DisksStep, LocalStep};
 use crate::compaction::Settings as CompactionSettings;
 use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
@@ -31,6 +32,8 @@ const INTERVAL_WITHOUT_BUCKET: Duration = Duration::from_secs(1);
 const DISK_STEPS_MAX: usize = 4;
 /// The looks at the bucket that run at a time. Each holds one chunk in memory.
 const RELEASES_MAX: usize = 8;
+/// The reports about disks that wait for the controller at a time.
+const REPORTS_MAX: usize = 16;
 /// The downloads that run at a time.
 const DOWNLOADS_MAX: usize = 2;
 const DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(30);
@@ -40,6 +43,7 @@ enum StepKind {
     Local,
     Release,
     Download,
+    Disks,
     Upload,
     Expiry,
     Compaction,
@@ -57,6 +61,7 @@ struct Tracked {
     partition: Weak<Partition>,
     local: Lane,
     copy: Lane,
+    disks: Lane,
     bucket: Lane,
     /// Rests apart from `bucket`, so that a failing pass delays no upload.
     compaction: Lane,
@@ -65,7 +70,7 @@ struct Tracked {
 
 struct Planned {
     id: TopicPartition,
-    /// `None` if the partition is gone, or no longer tiered.
+    /// `None` if the partition is gone, or no longer tiered and whole.
     steps: Option<Steps>,
 }
 
@@ -73,6 +78,7 @@ struct Steps {
     partition: Arc<Partition>,
     local: Option<LocalStep>,
     copy: Option<CopyStep>,
+    disks: Option<DisksStep>,
     bucket: Option<BucketStep>,
 }
 
@@ -84,6 +90,7 @@ struct Driver {
     disk_turns: Arc<Semaphore>,
     release_turns: Arc<Semaphore>,
     download_turns: Arc<Semaphore>,
+    report_turns: Arc<Semaphore>,
     compactions: usize,
 }
 
@@ -97,6 +104,7 @@ pub(crate) async fn run(registry: Arc<PartitionRegistry>) {
         disk_turns: Arc::new(Semaphore::new(DISK_STEPS_MAX)),
         release_turns: Arc::new(Semaphore::new(RELEASES_MAX)),
         download_turns: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
+        report_turns: Arc::new(Semaphore::new(REPORTS_MAX)),
         compactions: 0,
     };
     tokio::join!(sending, jobs.delete_abandoned(), driver.run());
@@ -147,9 +155,10 @@ impl Driver {
         let asked: Vec<_> = due.into_iter().filter_map(|id| Some((id, self.tracked.get(&id)?.clone()))).collect();
         let planned = threads::spawn_blocking(move || plan(&registry, asked, room)).await;
         for Planned { id, steps } in planned.unwrap_or_default() {
-            let Some(Steps { partition, local, copy, bucket }) = steps else {
+            let Some(Steps { partition, local, copy, disks, bucket }) = steps else {
                 // The lanes stay while a step is under way, because the partition may come back.
-                if self.tracked.get(&id).is_some_and(|it| !(it.local.is_busy || it.copy.is_busy || it.bucket.is_busy)) {
+                let is_idle = |it: &Tracked| [it.local, it.copy, it.disks, it.bucket].iter().all(|lane| !lane.is_busy);
+                if self.tracked.get(&id).is_some_and(is_idle) {
                     self.tracked.remove(&id);
                 }
                 continue;
@@ -159,6 +168,9 @@ impl Driver {
             }
             if let Some(step) = copy {
                 self.begin_copy(partition.clone(), step);
+            }
+            if let Some(step) = disks {
+                self.begin_on_disks(partition.clone(), step);
             }
             if let Some(step) = bucket {
                 self.begin_in_bucket(partition, step, &settings);
@@ -189,6 +201,16 @@ impl Driver {
         });
     }
 
+    fn begin_on_disks(&mut self, partition: Arc<Partition>, step: DisksStep) {
+        self.tracked.entry(partition.id).or_default().disks.is_busy = true;
+        let turns = if matches!(step, DisksStep::Report(_)) { &self.report_turns } else { &self.download_turns };
+        let (jobs, turns) = (self.jobs.clone(), turns.clone());
+        self.running.spawn(async move {
+            let _turn = turns.acquire().await;
+            (partition.id, StepKind::Disks, Box::pin(jobs.run_on_disks(&partition, step)).await)
+        });
+    }
+
     fn begin_in_bucket(&mut self, partition: Arc<Partition>, step: BucketStep, settings: &CompactionSettings) {
         let kind = match step.work {
             BucketWork::Upload(_) => StepKind::Upload,
@@ -214,6 +236,7 @@ impl Driver {
             StepKind::Local => tracked.local.end(has_succeeded, RETRY_MAX),
             StepKind::Release => tracked.copy.end(has_succeeded, RETRY_MAX),
             StepKind::Download => tracked.copy.end(has_succeeded, DOWNLOAD_RETRY_MAX),
+            StepKind::Disks => tracked.disks.end(has_succeeded, RETRY_MAX),
             StepKind::Upload | StepKind::Expiry => tracked.bucket.end(has_succeeded, RETRY_MAX),
             StepKind::Compaction => {
                 tracked.bucket.is_busy = false;
@@ -229,7 +252,10 @@ impl Driver {
 fn plan(registry: &PartitionRegistry, asked: Vec<(TopicPartition, Tracked)>, mut compactions: usize) -> Vec<Planned> {
     let (now, now_ms) = (clock::now(), clock::wall_ms());
     let mut steps_of = |tracked: Tracked| {
-        let partition = tracked.partition.upgrade().filter(|partition| partition.is_tiered())?;
+        let partition = tracked.partition.upgrade().filter(|one| one.is_tiered() || one.missing_head().is_some())?;
+        let disks = tracked.disks.is_free(now).then(|| partition.next_disks_step(now_ms)).flatten();
+        // A download may outlive the tiering, and a log takes one new head at a time.
+        let disks = disks.filter(|step| !(tracked.copy.is_busy && matches!(step, DisksStep::CopyHead(_))));
         let local = tracked.local.is_free(now).then(|| partition.next_local_step(now_ms)).flatten();
         let copy = tracked.copy.is_free(now).then(|| partition.next_copy_step(now_ms)).flatten();
         let writable = registry.node.config.bucket.as_ref().filter(|bucket| !bucket.is_read_only());
@@ -244,7 +270,7 @@ fn plan(registry: &PartitionRegistry, asked: Vec<(TopicPartition, Tracked)>, mut
             })
         });
         compactions -= usize::from(bucket.as_ref().is_some_and(|step| matches!(step.work, BucketWork::Compact)));
-        Some(Steps { partition, local, copy, bucket })
+        Some(Steps { partition, local, copy, disks, bucket })
     };
     asked.into_iter().map(|(id, tracked)| Planned { id, steps: steps_of(tracked) }).collect()
 }

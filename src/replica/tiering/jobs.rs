@@ -1,12 +1,15 @@
 //! Carries out one step of a partition, and commits its result.
 
-use super::commits::Commits;
-use super::steps::{BucketStep, BucketWork, CopyStep, LocalStep, StepError};
-use super::{changes, copies, local};
+use super::commits::{ANSWER_TIMEOUT, Commits};
+use super::steps::{BucketStep, BucketWork, CopyStep, DisksStep, LocalStep, StepError};
+use super::{changes, copies, head, local};
 use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
-use highwater_ids::{LeaderEpoch, TopicPartition};
+use highwater_client::inter_broker::Peers;
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::intent::{Intent, IntentAnswer};
 use highwater_metadata::tier_change::TierChange;
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, threads};
@@ -15,6 +18,7 @@ use highwater_tier::bucket::{Bucket, BucketError};
 use highwater_tier::error::TierError;
 use highwater_tier::probe;
 use highwater_tier::remote::CachedObjects;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -30,6 +34,7 @@ const OUTDATED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Jobs {
     pub registry: Arc<PartitionRegistry>,
     commits: Commits,
+    peers: Peers,
     uploads: Semaphore,
     abandoned: AbandonedObjects,
     failure_log: LogLimit,
@@ -40,6 +45,7 @@ impl Jobs {
     pub(crate) fn new(registry: Arc<PartitionRegistry>, commits: Commits) -> Arc<Jobs> {
         let uploads = Semaphore::new(UPLOAD_SHARES as usize);
         Arc::new(Jobs {
+            peers: Peers::of(registry.quorum.clone()),
             registry,
             commits,
             uploads,
@@ -95,10 +101,14 @@ impl Jobs {
     /// Returns whether the step has succeeded.
     pub(crate) async fn run_copy(&self, partition: &Arc<Partition>, step: CopyStep) -> bool {
         let (CopyStep::Release { entry, .. } | CopyStep::Download { entry, .. }) = step;
-        let outcome = match self.objects(partition) {
+        let mut outcome = match self.objects(partition) {
             Ok(objects) => copies::run(partition.clone(), objects, step).await,
             Err(error) => Err(error.into()),
         };
+        // A lost bucket is the usual reason to end the tiering in Kafka's way.
+        if let (Err(StepError::Tier(_)), Some(missing)) = (&outcome, partition.missing_head()) {
+            outcome = head::copy(partition.clone(), &self.registry.node, &self.peers, missing).await;
+        }
         if let Err(StepError::Tier(error) | StepError::Kept { error, .. }) = &outcome {
             // The objects of an older revision may have been deleted as garbage.
             let revision = self.registry.quorum.image().tiers.partitions.get(&partition.id).map(|now| now.revision);
@@ -113,6 +123,63 @@ impl Jobs {
             error.into_iter().for_each(|error| self.log_failure(partition, error));
         }
         outcome.is_ok()
+    }
+
+    /// Returns whether the step has succeeded.
+    pub(crate) async fn run_on_disks(&self, partition: &Arc<Partition>, step: DisksStep) -> bool {
+        let outcome = match step {
+            DisksStep::CopyHead(missing) => {
+                head::copy(partition.clone(), &self.registry.node, &self.peers, missing).await
+            }
+            DisksStep::CheckForMove { epoch, entry, offsets } => tokio::select! {
+                biased;
+                () = self.until_move_ends(partition.id, epoch) => Err(StepError::Outdated),
+                checked = self.check_for_move(partition, entry, offsets) => checked,
+            },
+            DisksStep::Report(report) => {
+                match self.registry.controller.submit(Intent::ReportDisks(report), ANSWER_TIMEOUT).await {
+                    Ok(IntentAnswer::Results(results)) if results.iter().all(Result::is_ok) => Ok(()),
+                    _ => Err(StepError::Outdated),
+                }
+            }
+        };
+        if let Some(error) = outcome.as_ref().err().filter(|error| !matches!(error, StepError::Outdated)) {
+            self.log_failure(partition, error);
+        }
+        outcome.is_ok()
+    }
+
+    async fn check_for_move(
+        &self,
+        partition: &Partition,
+        entry: TieredPartition,
+        offsets: Range<Offset>,
+    ) -> Result<(), StepError> {
+        let checking = async {
+            let objects = self.objects(partition)?;
+            // Records in a copy of the bucket, or in one that another cluster has taken, are not safe.
+            if !objects.remote.bucket.is_read_only() {
+                objects.remote.bucket.check_writable(&self.registry.quorum.image())?;
+            }
+            copies::check_for_move(partition, &objects, &entry, offsets).await
+        };
+        let checked = checking.await;
+        if matches!(checked, Err(StepError::NotWritable(BucketError::NotProbed))) {
+            return Err(StepError::Outdated);
+        }
+        let problem = checked.as_ref().err().map(|error| {
+            format!("the move waits, because a replica that leaves may have the last good copy of records: {error}")
+        });
+        partition.with_tier(|tier, _| tier.move_problem = problem);
+        checked
+    }
+
+    async fn until_move_ends(&self, id: TopicPartition, epoch: LeaderEpoch) {
+        let goes_on =
+            |image: &Image| image.partition(id).is_some_and(|it| it.leader_epoch == epoch && !it.removing().is_empty());
+        while goes_on(&self.registry.quorum.image()) {
+            tokio::time::sleep(OUTDATED_CHECK_INTERVAL).await;
+        }
     }
 
     pub(crate) async fn run_in_bucket(
@@ -143,6 +210,9 @@ impl Jobs {
             probe::confirm_directory(&remote.bucket, store_id).await?;
             let change = changes::write(partition, objects.clone(), step, map_bytes_max).await?;
             probe::confirm_directory(&remote.bucket, store_id).await?;
+            if change.is_some_and(|change| change.stored.is_some()) {
+                attempt.confirm_directory(&remote.bucket).await?;
+            }
             Ok(change)
         };
         let written = tokio::select! {

@@ -3,6 +3,7 @@
 //! ```text
 //! driver ─→ partition/state/tier: the next step ┬→ local: raise the log start, trim, begin at the tiered end
 //!                                               ├→ copies: look at the bucket and drop segments, or download them
+//!                                               ├→ head: copy the oldest records from another replica
 //!                                               └→ changes: upload, expire or compact ─→ objects ─→ commits: CommitTier
 //! ```
 //!
@@ -13,6 +14,7 @@ mod changes;
 mod commits;
 mod copies;
 pub(super) mod driver;
+mod head;
 mod jobs;
 mod local;
 pub(super) mod steps;

@@ -7,6 +7,7 @@ use highwater_log::error::ReadError;
 use highwater_log::partition::tiering::UploadSource;
 use highwater_log::partition::transactions::reader::AbortedReader;
 use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
+use highwater_metadata::tier_change::DisksReport;
 use highwater_tier::bucket::BucketError;
 use highwater_tier::error::TierError;
 use std::io;
@@ -42,6 +43,30 @@ pub(crate) enum CopyStep {
     Release { entry: TieredPartition, offsets: Range<Offset>, is_deep: bool, unconfirmed_at: Option<Offset> },
     /// Puts about `bytes` of older records in front of the log.
     Download { entry: TieredPartition, log_start: Offset, bytes: u64 },
+}
+
+/// A step that concerns the disks of several replicas.
+#[derive(Clone, Debug)]
+pub(crate) enum DisksStep {
+    /// Reads `offsets` in the bucket, because a move deletes them from their last disk.
+    CheckForMove {
+        epoch: LeaderEpoch,
+        entry: TieredPartition,
+        offsets: Range<Offset>,
+    },
+    Report(DisksReport),
+    CopyHead(HeadCopy),
+}
+
+/// The oldest records of a partition, which this replica lacks and `holder` has.
+#[derive(Clone, Debug)]
+pub(crate) struct HeadCopy {
+    pub holder: BrokerId,
+    /// The two logs are known to agree in this leader epoch.
+    pub epoch: LeaderEpoch,
+    pub offsets: Range<Offset>,
+    /// Compaction may have removed the holder's tombstones below this offset.
+    pub removed_tombstones_end: Offset,
 }
 
 /// A step that leads to the next revision. A partition has one under way at a time.
@@ -99,6 +124,8 @@ pub(crate) enum StepError {
     Kept { from: Offset, error: TierError },
     #[error("this replica does not begin at the tiered end before it has seen the older records in the bucket: {0}")]
     CannotSkip(TierError),
+    #[error("the oldest records cannot be copied from node {holder}: {reason}")]
+    Head { holder: BrokerId, reason: String },
     #[error("the log cannot be read: {0}")]
     Read(#[from] ReadError),
     #[error("the log cannot be changed: {0}")]

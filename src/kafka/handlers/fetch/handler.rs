@@ -93,7 +93,8 @@ pub(crate) async fn handle(
     let without_records = |response| (response, pools.responses.charge(0), Vec::new());
     let fetcher = fetcher(context.version, &request);
     // Followers and consumers use different listeners: a client must not forge a follower's ack, nor read records that
-    // only followers may read. Only a redrive reads on the replica listener as a consumer does.
+    // only followers may read. Only a redrive, and a replica that copies the head of a log, read on the replica
+    // listener as a consumer does.
     let is_redrive = context.is_replica_listener && request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);
     if matches!(fetcher, Fetcher::Follower { .. }) != context.is_replica_listener && !is_redrive {
         lines::wrong_listener(context);

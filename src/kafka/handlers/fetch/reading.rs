@@ -14,7 +14,7 @@ use highwater_platform::clock;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::partition::read::ColdRead;
-use highwater_replica::partition::read::reader::LoadedChunk;
+use highwater_replica::partition::read::reader::{EmptyBatches, LoadedChunk};
 use highwater_replica::request::{FollowerState, ReadOutcome, ReadRequest};
 use std::collections::BTreeMap;
 use std::slice;
@@ -146,7 +146,10 @@ impl<'a> Reading<'a> {
         request: &ReadRequest,
         loaded: Option<LoadedChunk>,
     ) -> Result<ReadOutcome, Failure> {
-        let (mut outcome, cold) = partition.fetch(request, loaded).map_err(|error| failure(partition.id, &error))?;
+        let is_copy = self.context.is_replica_listener && entry.position.fills;
+        let empty_batches = if is_copy { EmptyBatches::Kept } else { EmptyBatches::Skipped };
+        let (mut outcome, cold) =
+            partition.fetch_with(request, empty_batches, loaded).map_err(|error| failure(partition.id, &error))?;
         match cold {
             Some(cold) => self.cold.insert(token, Arc::new((partition.clone(), cold))),
             None => self.cold.remove(&token),
@@ -155,6 +158,7 @@ impl<'a> Reading<'a> {
             entry.source = Arc::downgrade(partition);
         }
         if self.fetcher == Fetcher::Consumer
+            && !is_copy
             && let Some(bytes) =
                 emptied_end::stand_in(self.context.version, entry.position.offset, &outcome.chunk.bytes)
         {

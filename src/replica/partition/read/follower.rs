@@ -5,13 +5,11 @@
 
 use super::Planned;
 use super::reader::{PartitionReader, Source};
-use crate::context::NodePeers;
 use crate::error::PartitionError;
 use crate::leader::FollowerFetch;
 use crate::partition::Partition;
 use crate::partition::nearby::in_range;
 use crate::partition::state::actions::PendingActions;
-use crate::partition::state::tier::TierState;
 use crate::partition::state::{PartitionState, epoch_before};
 use crate::request::{FollowerState, ReadOutcome, ReadRequest};
 use crate::truncation;
@@ -103,14 +101,13 @@ impl Partition {
         now: Instant,
         actions: &mut PendingActions,
     ) {
+        let peers = self.peers(state, image);
         let (Some(log), Some(leader)) = (&state.log, state.role.leader_mut()) else { return };
         // A local start rises all the time and deletes nothing, so a follower whose last record was compared by its
         // epoch need not have heard of the newest one.
         let start = log.log_start();
         let required_start = if state.tier.is_some() && fetch.end > start { Offset::ZERO } else { start };
         if leader.counts(&fetch, required_start, now) {
-            let unconfirmed_at = state.tier.as_deref().and_then(TierState::unconfirmed_at);
-            let peers = NodePeers { node: &self.node, image, partition: self.id, unconfirmed_at };
             state.watermarks.apply(leader.on_follower_fetch(fetch, now, &peers), actions);
         }
         // The other followers hear of this as they hear of a new high watermark.

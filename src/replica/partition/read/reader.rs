@@ -38,7 +38,7 @@ pub(super) enum Source {
 
 /// Whether a consumer's read returns the batches that compaction has emptied.
 #[derive(Clone, Copy)]
-pub(super) enum EmptyBatches {
+pub enum EmptyBatches {
     /// For readers that check that no batch is missing.
     Kept,
     Skipped,

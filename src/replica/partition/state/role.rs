@@ -16,6 +16,17 @@ pub(crate) struct Role {
     partition_epoch: PartitionEpoch,
     unclean_epoch: Option<LeaderEpoch>,
     in_sync: bool,
+    /// `None` until the leader of this epoch has accepted a fetch of this replica.
+    leader_log: Option<LeaderLog>,
+}
+
+/// The leader's log, as its responses in one leader epoch show it.
+#[derive(Clone, Copy)]
+pub(crate) struct LeaderLog {
+    /// The local start in the first response, and in the newest one.
+    pub first_start: Offset,
+    pub start: Offset,
+    pub removed_tombstones_end: Offset,
 }
 
 enum Kind {
@@ -29,7 +40,14 @@ enum Kind {
 impl Role {
     pub(super) fn new() -> Role {
         let hint = LeaderHint { leader: None, epoch: LeaderEpoch::NONE };
-        Role { kind: Kind::Follower, hint, partition_epoch: PartitionEpoch(-1), unclean_epoch: None, in_sync: false }
+        Role {
+            kind: Kind::Follower,
+            hint,
+            partition_epoch: PartitionEpoch(-1),
+            unclean_epoch: None,
+            in_sync: false,
+            leader_log: None,
+        }
     }
 
     /// Takes the facts of an image, or returns `None` if it is refused. The caller must then lead or follow.
@@ -42,6 +60,7 @@ impl Role {
         }
         let (hint, in_sync) = (LeaderHint { leader: view.leader, epoch: view.leader_epoch }, view.isr.contains(&me));
         let has_changed = hint != self.hint || (self.in_sync && !in_sync);
+        self.leader_log = self.leader_log.filter(|_| hint == self.hint);
         (self.hint, self.in_sync) = (hint, in_sync);
         (self.partition_epoch, self.unclean_epoch) = (view.partition_epoch, view.unclean_epoch);
         Some(has_changed)
@@ -56,6 +75,16 @@ impl Role {
     }
     pub(crate) fn stop(&mut self) {
         self.kind = Kind::Stopped;
+    }
+
+    pub(crate) fn note_leader_log(&mut self, epoch: LeaderEpoch, start: Offset, removed_tombstones_end: Offset) {
+        if self.follows_in(epoch) {
+            let first_start = self.leader_log.map_or(start, |known| known.first_start);
+            self.leader_log = Some(LeaderLog { first_start, start, removed_tombstones_end });
+        }
+    }
+    pub(crate) fn leader_log(&self) -> Option<LeaderLog> {
+        self.leader_log
     }
 
     pub(crate) fn hint(&self) -> LeaderHint {

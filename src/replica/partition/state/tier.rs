@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `plan` decides the steps that commit or upload. `copy` decides when uploaded records leave the disk or come back,
-//! and when the log begins again at the tiered end.
+//! and when the log begins again at the tiered end. `disks` decides when a move completes, and when the tiering has
+//! ended.
 
 use super::actions::PendingActions;
 use super::integrity::Integrity;
@@ -18,11 +19,16 @@ use highwater_config::topic_tiering::Tiering;
 use highwater_ids::*;
 use highwater_log::config::LogConfig;
 use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::tier_notes::Ending;
 use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::levels::Feature;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 mod copy;
+pub(crate) mod disks;
 mod plan;
 
 /// The time for a follower to begin at the tiered end and to catch up from there.
@@ -58,6 +64,16 @@ pub(crate) struct TierState {
     expired_local_end: Offset,
     /// The first offset that stays on the disk because its object is missing or damaged.
     unconfirmed_at: Option<Offset>,
+    /// Set if the topic is no longer tiered. It comes from the image that `entry` is from.
+    ending: Option<Ending>,
+    /// A move is under way that removes replicas.
+    is_losing_replicas: bool,
+    /// The offsets that this leader has read in the bucket during that move.
+    seen_for_move: Range<Offset>,
+    /// When this replica last reported the lowest local start, or first could have.
+    start_reported_ms: Option<i64>,
+    /// The reason why the move does not complete. It is only shown.
+    pub move_problem: Option<String>,
     /// No new revision is begun while a repair holds this token.
     pause: Weak<()>,
     /// The error of the last attempt to change the bucket or to begin from it. It is only shown.
@@ -111,6 +127,11 @@ impl TierState {
                 expired_local_end: Offset::ZERO,
                 unconfirmed_at: None,
                 copy_problem: None,
+                ending: None,
+                is_losing_replicas: false,
+                seen_for_move: Range::default(),
+                start_reported_ms: None,
+                move_problem: None,
                 pause: Weak::new(),
             },
         }))
@@ -123,6 +144,11 @@ impl TierState {
             let entry = image.tiers.partitions.get(&id).copied();
             self.is_trim_due |= entry != self.entry;
             (self.entry, self.seen_revision) = (entry, image.tiers.revision);
+            self.ending = image.tier_ending(id);
+        }
+        self.is_losing_replicas = image.partition(id).is_some_and(|view| !view.removing().is_empty());
+        if !self.is_losing_replicas {
+            self.seen_for_move = Range::default();
         }
         (self.follows_source, actions.tier) = (is_mirror, true);
         // A deletion of records may wait for the entry's start.
@@ -133,6 +159,11 @@ impl TierState {
     pub(crate) fn begin_epoch(&mut self) {
         (self.wanted_start, self.restart) = (Offset::ZERO, Restart::No);
         (self.pending_since_ms, self.follower_wait_since_ms, self.problem) = (None, None, None);
+        (self.seen_for_move, self.move_problem) = (Range::default(), None);
+    }
+
+    pub(crate) fn is_losing_replicas(&self) -> bool {
+        self.is_losing_replicas
     }
 
     /// Returns a token that keeps new revisions from beginning; `None` while another caller holds one.
@@ -147,6 +178,7 @@ impl TierState {
         let entry = self.entry.unwrap_or_default();
         // A follower that failed to take the shortcut fetches from its leader instead.
         let is_retried = role.is_leader() || matches!(self.restart, Restart::Needed(_));
+        let problem = self.problem.as_ref().filter(|_| is_retried);
         TierStatus {
             start: self.log_start(log),
             local_start: self.local_start(log),
@@ -156,7 +188,7 @@ impl TierState {
             pending_bytes: 0,
             pending_since_ms: self.pending_since_ms,
             is_copy_disabled: self.tiering.is_copy_disabled,
-            problem: self.problem.clone().filter(|_| is_retried).or_else(|| self.copy_problem.clone()),
+            problem: problem.or(self.move_problem.as_ref()).or(self.copy_problem.as_ref()).cloned(),
             log_start: log.log_start(),
             downloads: self.tiering.downloads,
         }
@@ -225,7 +257,9 @@ impl TierState {
     /// Returns the offset below which the disk's records are deleted, or compacted in the bucket.
     pub(crate) fn obsolete_end(&self) -> Offset {
         let Some(entry) = self.entry else { return Offset::ZERO };
-        entry.stored.map_or(entry.start, |stored| entry.start.max(stored.compaction.clean_end))
+        // When the tiering ends, the disks' records count again.
+        let stored = entry.stored.filter(|_| self.ending.is_none());
+        stored.map_or(entry.start, |stored| entry.start.max(stored.compaction.clean_end))
     }
 
     /// Returns the offset at which the next upload begins.
@@ -242,4 +276,23 @@ impl TierState {
 /// Returns the log start that clients see, of a tiered partition or any other.
 pub(crate) fn visible_start(tier: &Option<Box<TierState>>, log: &PartitionLog, high_watermark: Offset) -> Offset {
     tier.as_ref().map_or(log.log_start(), |tier| tier.log_start(log).min(high_watermark))
+}
+
+/// Returns the offset below which no fork has given the offsets of this log to other records.
+pub(crate) fn common_end(
+    image: &Image,
+    partition: TopicPartition,
+    LocalCopy { log, role, .. }: LocalCopy<'_>,
+) -> Offset {
+    let offset = log.log_end();
+    if !role.is_unclean_since(log) {
+        return offset;
+    }
+    // Below level 6 the image does not know where an unclean election has forked.
+    let last_epoch = log.epoch_at(offset + -1).filter(|_| image.allows(Feature::Forks));
+    match last_epoch.map(|epoch| image.continuity(Position { partition, epoch, offset })) {
+        Some(Continuity::Same) => offset,
+        Some(Continuity::PartsAt(end)) => end,
+        Some(Continuity::Undecided | Continuity::OtherTopic) | None => Offset::ZERO,
+    }
 }

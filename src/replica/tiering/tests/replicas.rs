@@ -222,3 +222,17 @@ async fn the_next_transaction_waits_until_a_lost_marker_is_replaced() {
     world.end_transaction(7, Outcome::Abort);
     assert_eq!(world.values(), vec!["committed"; 40]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_old_unclean_election_makes_no_returning_follower_drop_its_records() {
+    let mut world = World::new(&[("local.retention.bytes", "-2")]).await;
+    world.elect(1, &[1, 2, 3], true);
+    world.produce(0..50).await;
+    world.sync().await;
+    world.wipe(3);
+    world.elect(1, &[1, 2, 3], false);
+    world.settle().await;
+    world.elect(3, &[2, 3], false);
+    world.fetch(1).await;
+    assert_eq!([1, 3].map(|broker| world.partition(broker).status().local_start), [Offset(0), Offset(50)]);
+}

@@ -6,6 +6,7 @@ use crate::context::ReplicaContext;
 use crate::tiering::steps::CopyStep;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::image::tier_notes::Ending;
 use highwater_metadata::image::tiers::TieredPartition;
 use std::io;
 use std::ops::Range;
@@ -30,17 +31,20 @@ impl TierState {
         let (entry, log_start) = (self.readable(log)?, log.log_start());
         if self.tiering.downloads {
             let is_due = entry.start < log_start && !self.is_ahead_of(log) && self.has_history_of(copy);
+            let is_due = is_due && self.ending != Some(Ending::FindingStart);
             return is_due.then_some(CopyStep::Download { entry, log_start, bytes: log.config().segment_bytes });
         }
         let expired_end = self.expired_local_end.min(self.droppable_end(copy.high_watermark, now_ms));
         // A known fault is looked at until it is repaired, even if its records are no longer due.
         let fault_end = self.unconfirmed_at.map_or(Offset::ZERO, |offset| entry.end().min(offset + 1));
         let offsets = log_start.max(entry.start)..expired_end.max(self.superseded_end(copy)).max(fault_end);
+        // One download of the records is enough to keep their last good copy on a disk. A follower leaves it to a leader
+        // that has had those records in this epoch, and that stays.
+        let leader_checks = copy.role.leader_log().is_some_and(|it| it.first_start <= offsets.start);
         (!offsets.is_empty() && node.trusts_bucket()).then(|| CopyStep::Release {
             entry,
             offsets,
-            // One download of the records is enough to keep their last good copy on a disk.
-            is_deep: copy.role.is_leader() || self.unconfirmed_at.is_some(),
+            is_deep: !leader_checks || self.is_losing_replicas || self.unconfirmed_at.is_some(),
             unconfirmed_at: self.unconfirmed_at,
         })
     }
@@ -85,12 +89,20 @@ impl TierState {
         if self.tiering.downloads { Offset::ZERO } else { end }
     }
 
-    /// Returns the offsets whose records the disk has, and which are committed and decided.
-    pub(crate) fn held_offsets(&self, copy @ LocalCopy { log, .. }: LocalCopy<'_>) -> Vec<Range<Offset>> {
-        if log.is_offline() || !self.has_history_of(copy) {
+    /// Returns the offsets whose records the disk has, and which are committed and decided. A log that has missed a fork
+    /// counts only below `common_end`.
+    pub(crate) fn held_offsets(
+        &self,
+        copy @ LocalCopy { log, .. }: LocalCopy<'_>,
+        common_end: Offset,
+    ) -> Vec<Range<Offset>> {
+        // No fork explains a log that differs from the bucket below it.
+        let is_unexplained = common_end >= self.tiered_end() && self.differs_from(copy, copy.role.is_in_sync());
+        if log.is_offline() || is_unexplained {
             return Vec::new();
         }
-        let (start, end) = (log.log_start(), log.last_stable(copy.high_watermark));
+        let (start, stable) = (log.log_start(), log.last_stable(copy.high_watermark));
+        let end = if self.has_history_of(copy) { stable } else { stable.min(common_end) };
         let (from, to) = log.damage().filter(|damage| !damage.is_cut()).map_or((end, end), |it| (it.from, it.to));
         [start..from.min(end), to.max(start)..end].into_iter().filter(|range| !range.is_empty()).collect()
     }

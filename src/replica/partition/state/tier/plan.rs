@@ -118,7 +118,7 @@ fn upkeep(
     }
     // A pass may take long, and no upload runs beside it.
     let may_compact = circumstances.may_compact && tier.whole.compact && tier.urgent_end <= entry.covered_end();
-    let may_compact = may_compact && !tier.waits_for_follower(circumstances.now_ms);
+    let may_compact = may_compact && tier.ending.is_none() && !tier.waits_for_follower(circumstances.now_ms);
     (may_compact && may_be_due(&stored, &tier.whole, circumstances.now_ms)).then_some(BucketWork::Compact)
 }
 
