@@ -8,7 +8,7 @@ use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 /// Writes the numbers below 300 in three transactions, and aborts the second.
-fn write_transactions(cluster: &Cluster, topic: &str) {
+pub fn write_transactions(cluster: &Cluster, topic: &str) {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", cluster.bootstrap()).set("batch.num.messages", "10").set("transactional.id", "id");
     let producer: BaseProducer = config.create().expect("a producer");
@@ -25,7 +25,7 @@ fn write_transactions(cluster: &Cluster, topic: &str) {
     }
 }
 
-fn committed(cluster: &Cluster, topic: &str) -> Vec<u64> {
+pub fn committed(cluster: &Cluster, topic: &str) -> Vec<u64> {
     let values = read_all(&cluster.bootstrap(), topic, 1).into_iter().map(|(.., value)| value);
     values.map(|value| String::from_utf8(value).unwrap().parse().unwrap()).collect()
 }

@@ -8,6 +8,7 @@ mod files;
 mod full_store;
 mod future_records;
 mod garbage;
+mod last_copies;
 mod logins;
 mod proxy;
 mod repair;

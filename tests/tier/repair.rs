@@ -13,10 +13,10 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-const KEPT: [&str; 2] = ["remote.storage.enable=true", "internal.segment.bytes=2048"];
+pub const KEPT: [&str; 2] = ["remote.storage.enable=true", "internal.segment.bytes=2048"];
 
 /// Uploads the records in twenties, so that they lie in several segments.
-fn upload(cluster: &Cluster, topic: &str, numbers: Range<u64>) {
+pub fn upload(cluster: &Cluster, topic: &str, numbers: Range<u64>) {
     for first in numbers.step_by(20) {
         produce(cluster, topic, first..first + 20);
         json(cluster, "tier sync");
@@ -24,18 +24,18 @@ fn upload(cluster: &Cluster, topic: &str, numbers: Range<u64>) {
 }
 
 /// Runs a command that must fail, and returns its output.
-fn failing_json(cluster: &Cluster, command: &str) -> Value {
+pub fn failing_json(cluster: &Cluster, command: &str) -> Value {
     let finished = cli(cluster, &format!("{command} -o json"));
     assert!(!finished.ok(), "{command}: {}", finished.stdout());
     serde_json::from_str(&finished.stdout()).unwrap_or_else(|_| panic!("{command}: {}", finished.stderr()))
 }
 
-fn offsets(rows: &Value) -> Vec<Range<u64>> {
+pub fn offsets(rows: &Value) -> Vec<Range<u64>> {
     let rows = rows.as_array().unwrap().iter();
     rows.filter_map(|row| Some(row["start"].as_u64()?..row["end"].as_u64()?)).collect()
 }
 
-fn remove_all(directory: &Path, kind: &str) {
+pub fn remove_all(directory: &Path, kind: &str) {
     objects(directory, kind).into_iter().for_each(|path| drop(fs::remove_file(path)));
 }
 
@@ -179,11 +179,20 @@ fn a_repair_brings_no_deleted_key_back() {
 }
 
 /// Changes a record in the first segment of topic t.
-fn flip_a_bit(cluster: &Cluster, bucket: &Path) {
+pub fn flip_a_bit(cluster: &Cluster, bucket: &Path) {
     let segment = &objects(&bucket.join(partition_directory(cluster, "t")), "segment")[0];
     let mut bytes = fs::read(segment).unwrap();
     bytes[70] ^= 1;
     fs::write(segment, bytes).unwrap();
+}
+
+/// Begins to move topic t to one node, as Kafka's tools do.
+pub fn move_with_kafka(cluster: &Cluster, node: i32) {
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(node)]));
+    let topic = ReassignableTopic::default().with_name(TopicName("t".into())).with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    let response = exchange(&format!("127.0.0.1:{}", cluster.kafka_port(1)), 0, &request).expect("a response");
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
 }
 
 /// Returns a cluster with 60 uploaded records of topic t, the node that has them, and the other node.
@@ -236,11 +245,7 @@ fn a_leader_with_the_last_good_copy_is_replaced_only_after_the_repair() {
     json(&cluster, "topic config unset t local.retention.bytes");
     upload(&cluster, "t", 60..80);
     assert_refused(&cluster, &format!("topic reassign t -r {new}"), "tier repair --deep");
-    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(new.parse().unwrap())]));
-    let topic = ReassignableTopic::default().with_name(TopicName("t".into())).with_partitions(vec![partition]);
-    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-    let response = exchange(&format!("127.0.0.1:{}", cluster.kafka_port(1)), 0, &request).expect("a response");
-    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    move_with_kafka(&cluster, new.parse().unwrap());
     wait_for("the new replica has skipped the uploaded records", DEADLINE, || {
         cluster.log(new.parse().unwrap()).contains("this log begins at the tiered end").then_some(())
     });

@@ -52,6 +52,8 @@ fn a_read_only_restore_never_changes_the_bucket_and_an_ordinary_one_notices_the_
     wait_for_state(&drill, "read-only", "");
     assert_eq!(consume(&drill, "orders --from-beginning"), Vec::from_iter((0..100).chain(1_000..1_100)));
     assert_eq!(json(&drill, "tier verify --deep orders")["problems"], json!([]));
+    json(&drill, "tier disable orders --wait 1m");
+    assert_eq!(consume(&drill, "orders --from-beginning"), Vec::from_iter((0..100).chain(1_000..1_100)));
     assert_eq!(changes(&drill), [0.0; 2]);
 
     assert_eq!(json(&production, "tier status")["state"], "owner");
