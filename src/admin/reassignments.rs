@@ -108,7 +108,13 @@ impl ReassignmentsService {
 }
 
 /// Returns the reason why a move cannot go on. It names no partition, so that equal reasons can be told once.
-fn obstacle(image: &Image, topic: &str, partition: &Partition) -> Option<String> {
+fn obstacle(image: &Image, topic: &str, id: TopicPartition, partition: &Partition) -> Option<String> {
+    if image.awaits_bucket_check(id) {
+        return Some(
+            "the leader must first read the older records in the bucket. If that lasts, run `highwater tier status`"
+                .into(),
+        );
+    }
     let down = |brokers: &[BrokerId]| Vec::from_iter(brokers.iter().copied().filter(|id| !image.is_alive(*id)));
     let elect = format!("`highwater topic elect {topic} --unclean` goes on without the missing records");
     if partition.leader.is_none() {
@@ -160,7 +166,7 @@ fn row(
         bytes_total: left.map(|left| left.bytes_total),
         bytes_left: left.map(|left| left.bytes_left),
         records_left: left.map(|left| left.records_left),
-        obstacle: obstacle(image, topic, partition),
+        obstacle: obstacle(image, topic, id, partition),
     }
 }
 

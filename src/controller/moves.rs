@@ -142,7 +142,7 @@ pub fn away(
 pub(crate) fn completion(image: &Image, id: TopicPartition) -> Option<ReassignmentChange> {
     let partition = image.partition(id).filter(|partition| partition.reassignment.is_some())?;
     let (target, partition_epoch) = (partition.target(), partition.partition_epoch);
-    (target == [partition.leader?]).then_some(ReassignmentChange {
+    (target == [partition.leader?] && !image.awaits_bucket_check(id)).then_some(ReassignmentChange {
         partition: id,
         partition_epoch,
         replicas: Some(target),

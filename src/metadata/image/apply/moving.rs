@@ -76,6 +76,12 @@ pub(crate) fn needs_bucket_check(id: TopicPartition, old: &Partition, next: &Dec
 }
 
 impl Image {
+    /// Whether the partition's move waits only for its leader's check of the bucket.
+    pub fn awaits_bucket_check(&self, id: TopicPartition) -> bool {
+        let is_needed = |old: &Partition| needs_bucket_check(id, old, &Decision::new(Vec::new(), None), self);
+        self.partition(id).is_some_and(is_needed) && self.is_move_ready(id)
+    }
+
     /// Whether the partition's move has all replicas in sync that it needs to complete.
     pub fn is_move_ready(&self, id: TopicPartition) -> bool {
         let (Some(topic), Some(old)) = (self.topic(id.topic), self.partition(id)) else { return false };
