@@ -4,7 +4,8 @@ use super::disable::{committed, write_transactions};
 use super::files::{objects, partition_directory, url};
 use super::repair::{KEPT, failing_json, flip_a_bit, move_with_kafka, offsets, remove_all, upload};
 use super::support::*;
-use crate::support::{Cluster, leaders, run, wait_for};
+use crate::released::rollback::LAST_RELEASE;
+use crate::support::{Cluster, LONG_SESSION_MS, have, leaders, run, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::config::ClientConfig;
 use std::fs;
@@ -185,18 +186,19 @@ fn a_repair_knows_the_records_that_a_restore_has_left_behind_without_its_checkpo
     assert_eq!(offsets(&failing_json(&new, "tier repair")["lost"]), Vec::from_iter(Some(20..40)));
 }
 
-/// `RELEASED_BINARY=FILE cargo test --test integration before_the_upgrade_is_finalized -- --ignored`
 #[test]
-#[ignore = "needs the binary of release 0.5"]
+#[ignore = "slow: .ci/slow runs it"]
 fn replicas_become_whole_and_moves_wait_before_the_upgrade_is_finalized() {
-    let released = std::env::var("RELEASED_BINARY").expect("RELEASED_BINARY names the binary");
+    if !have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
     let (bucket, cluster) = (tempfile::tempdir().unwrap(), Cluster::reserve("tier-level-five", 3));
     let (port, dir, store) = (cluster.port.to_string(), cluster.dir.to_str().unwrap(), url(bucket.path()));
-    let session = format!("broker.session.timeout.ms={}", crate::support::LONG_SESSION_MS);
+    let session = format!("broker.session.timeout.ms={LONG_SESSION_MS}");
     let mut arguments = vec!["dev", "--detach", "--port", &port, "--dir", dir, "--set", &store, "--set", &session];
     arguments.extend(SHORT_INTERVALS.into_iter().flat_map(|setting| ["--set", setting]));
-    run(&released, &arguments).assert_ok("the release's dev");
-    run(&released, &["dev", "stop", "--dir", dir]).assert_ok("dev stop");
+    run(LAST_RELEASE, &arguments).assert_ok("the release's dev");
+    run(LAST_RELEASE, &["dev", "stop", "--dir", dir]).assert_ok("dev stop");
     cluster.dev(&["--detach"]).assert_ok("dev");
     create_on_node_2(&cluster, bucket.path());
     upload(&cluster, "t", 0..40);
