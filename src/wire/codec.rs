@@ -22,6 +22,8 @@ pub const FETCH_REFUSED_TAG: i32 = 10_000;
 pub const FETCH_FILLS_TAG: i32 = 10_001;
 /// A tagged field of our own in a Fetch request: one byte with the lane of the follower's fetcher, unless that is 0.
 pub const FETCH_LANE_TAG: i32 = 10_000;
+/// A tagged field of DescribeAcls, by which a link asks for the ACLs of subjects too. The response repeats it.
+pub const SUBJECT_ACLS_TAG: i32 = 10_021;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;

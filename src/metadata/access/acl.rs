@@ -36,7 +36,7 @@ pub enum ResourceType {
     TransactionalId = 5,
     DelegationToken = 6,
     User = 7,
-    /// A subject of the schema registry. Kafka has no code for it, so its ACL requests never show this type.
+    /// A subject of the schema registry. Kafka has no code for it, so its ACL requests show this type only to links.
     Subject = 100,
 }
 

@@ -10,6 +10,7 @@ use super::error::SyncError;
 use super::foreign_denials::ForeignDenial;
 use super::selection::Selection;
 use crate::source::client::{Source, Target};
+use bytes::Bytes;
 use highwater_metadata::access::acl::{
     Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
@@ -19,6 +20,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_security::acl::validation::validate;
+use highwater_wire::codec::SUBJECT_ACLS_TAG;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -39,6 +41,8 @@ pub struct SourceAcls {
     pub unsupported: usize,
     /// Permissions that are not in `acls`, each with a denial that limits it and that this cluster cannot enforce.
     withheld: BTreeMap<Acl, String>,
+    /// The broker has listed the ACLs of subjects. Kafka has none, and release 0.5 hides them.
+    has_subjects: bool,
 }
 
 impl SourceAcls {
@@ -97,7 +101,8 @@ impl AclScope<'_> {
             ResourceType::Group => self.selection.has_group(name),
             ResourceType::TransactionalId => true,
             ResourceType::Cluster => acl.entry.operation == Operation::IdempotentWrite,
-            ResourceType::DelegationToken | ResourceType::User | ResourceType::Subject => false,
+            ResourceType::Subject => self.selection.copies_schemas,
+            ResourceType::DelegationToken | ResourceType::User => false,
         }
     }
 }
@@ -111,18 +116,21 @@ pub async fn describe(source: &Source) -> Result<Option<SourceAcls>, SyncError> 
         .with_principal_filter(None)
         .with_host_filter(None)
         .with_operation(ANY)
-        .with_permission_type(ANY);
+        .with_permission_type(ANY)
+        .with_unknown_tagged_field(SUBJECT_ACLS_TAG, Bytes::new());
     let response = source.call(Target::Any, 1..=3, &everything).await?;
     if response.error_code == ErrorCode::SecurityDisabled.code() {
         return Ok(None);
     }
     SyncError::check(response.error_code, "list its ACLs")?;
-    Ok(Some(SourceAcls::of(&response.resources)))
+    let has_subjects = response.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
+    Ok(Some(SourceAcls { has_subjects, ..SourceAcls::of(&response.resources) }))
 }
 
 fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl> {
+    let subject = Some(ResourceType::Subject).filter(|subject| *subject as i8 == resource.resource_type);
     let pattern = ResourcePattern {
-        resource_type: ResourceType::from_code(resource.resource_type)?,
+        resource_type: ResourceType::from_code(resource.resource_type).or(subject)?,
         pattern_type: PatternType::from_code(resource.pattern_type)?,
         name: resource.resource_name.to_string(),
     };
@@ -150,8 +158,9 @@ pub(crate) async fn copy(
     let mirrored = image.mirrors.topics_of(link).filter(|(_, topic)| !topic.is_promoted());
     let topics = mirrored.filter_map(|(id, _)| Some(image.topic(id)?.name.as_str())).collect();
     let scope = AclScope { topics, selection };
+    let is_listed = |acl: &Acl| found.has_subjects || acl.pattern.resource_type != ResourceType::Subject;
     let AclChanges { added, removed, new_receipts, old_receipts, lockouts } =
-        AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl));
+        AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl) && is_listed(acl));
     let note = |added: &[Acl], removed: &[Acl]| {
         let (added, removed) = (added.to_vec(), removed.to_vec());
         Intent::ChangeMirrors(vec![MirrorChange::NoteCopiedAcls { link: link.into(), added, removed }])

@@ -6,11 +6,13 @@ use crate::context::RequestContext;
 use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{catch_up, submit_valid};
 use crate::names::text;
+use bytes::Bytes;
 use highwater_metadata::access::acl::{Acl, ResourceType};
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::intent::Intent;
 use highwater_platform::threads;
 use highwater_security::acl::filter::AclFilter;
+use highwater_wire::codec::SUBJECT_ACLS_TAG;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -29,8 +31,10 @@ pub(crate) async fn describe(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<DescribeAclsRequest>,
 ) -> DescribeAclsResponse {
+    let with_subjects = request.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
     let filter = admit(context, 1).and_then(|()| fields::describe_filter(request));
-    let selected = select(context, vec![filter], usize::MAX).await.pop().expect("each filter has a result");
+    let selected =
+        select(context, vec![filter], usize::MAX, with_subjects).await.pop().expect("each filter has a result");
     let (code, message) = error_fields(&selected);
     let acls = selected.unwrap_or_default();
     let resources = acls.chunk_by(|one, next| one.pattern == next.pattern).map(|acls| {
@@ -52,6 +56,7 @@ pub(crate) async fn describe(
         .with_error_code(code)
         .with_error_message(message)
         .with_resources(resources.collect())
+        .with_unknown_tagged_fields(with_subjects.then_some((SUBJECT_ACLS_TAG, Bytes::new())).into_iter().collect())
 }
 
 pub(crate) async fn create(
@@ -81,7 +86,7 @@ pub(crate) async fn delete(
         return DeleteAclsResponse::default().with_filter_results(rows);
     }
     let filters = request.filters.iter().map(fields::delete_filter).collect();
-    let selected = select(context, filters, CHANGES_MAX).await;
+    let selected = select(context, filters, CHANGES_MAX, false).await;
     let changes = selected.iter().flatten().flatten().map(|acl| Ok(AccessChange::RemoveAcl(acl.clone()))).collect();
     let mut outcomes = submit(context, changes).await.into_iter();
     let rows = selected.iter().map(|selection| {
@@ -119,12 +124,13 @@ async fn select(
     context: &RequestContext,
     filters: Vec<Result<AclFilter, ErrorReply>>,
     acls_max: usize,
+    with_subjects: bool,
 ) -> Vec<Selection> {
     let (image, count, mut found) = (context.services.quorum.image(), filters.len(), 0);
     let select_one = move |filter: Result<AclFilter, ErrorReply>| {
         let mut acls = if found > acls_max { Vec::new() } else { filter?.select(&image.access) };
         // Kafka's clients refuse a response with a resource type that they do not know.
-        acls.retain(|acl| acl.pattern.resource_type != ResourceType::Subject);
+        acls.retain(|acl| with_subjects || acl.pattern.resource_type != ResourceType::Subject);
         found += acls.len();
         if found > acls_max { Err(too_many()) } else { Ok(acls) }
     };
