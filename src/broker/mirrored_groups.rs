@@ -73,6 +73,17 @@ impl MirroredGroups for CoordinatedGroups {
             stored.map_err(|error| error.to_string())
         })
     }
+
+    fn renew<'a>(&'a self, is_chosen: &'a (dyn Fn(&str, &str) -> bool + Sync)) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.groups
+                .get()
+                .ok_or(STARTING)?
+                .renew_mirrored_offsets(is_chosen)
+                .await
+                .map_err(|error| error.to_string())
+        })
+    }
 }
 
 impl CoordinatedGroups {

@@ -116,14 +116,22 @@ pub(crate) async fn reset(
             )));
         }
         // The commit checks again under the group's lock, because a member may have joined meanwhile.
-        let written = if overview.as_ref().is_some_and(|overview| overview.kind == SHARE) {
-            let starts =
-                partitions_to_reset.iter().zip(&offsets).filter_map(|((_, id), row)| Some((*id, Offset(row.new?))));
-            groups
-                .reset_share_offsets_with(&name, starts.collect(), queues::consent(request.give_up_dead_letters))
-                .await
-        } else {
-            groups.commit_offsets(commit(&name, &offsets, clock::wall_ms())).await.map(drop)
+        let is_share = overview.as_ref().is_some_and(|overview| overview.kind == SHARE);
+        let starts =
+            partitions_to_reset.iter().zip(&offsets).filter_map(|((_, id), row)| Some((*id, Offset(row.new?))));
+        let (starts, commit) = (Vec::from_iter(starts), commit(&name, &offsets, clock::wall_ms()));
+        // A reversal moves groups back in the link's name, so that the link may replace these offsets.
+        let is_for_link = request.allow_below_start
+            && !request.give_up_dead_letters
+            && starts.iter().all(|(id, _)| image.mirrors.is_read_only(id.topic));
+        let stored = |is_stored: bool| if is_stored { Ok(()) } else { Err(GroupError::UnknownMember) };
+        let written = match (is_share, is_for_link) {
+            (true, true) => groups.store_mirrored_starts(&name, starts, i64::MAX, false).await.and_then(stored),
+            (false, true) => groups.store_mirrored_offsets(commit, i64::MAX, false).await.and_then(stored),
+            (true, false) => {
+                groups.reset_share_offsets_with(&name, starts, queues::consent(request.give_up_dead_letters)).await
+            }
+            (false, false) => groups.commit_offsets(commit).await,
         };
         written.map_err(|error| match error {
             GroupError::UnknownMember => errors::of_group(&name, &GroupError::NonEmptyGroup),

@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 impl Coordinator {
     /// Commits all of the offsets or none. Resolves once they are replicated and visible.
-    pub async fn commit_offsets(&self, commit: OffsetCommit) -> Result<(), GroupError> {
+    pub async fn commit_offsets(&self, mut commit: OffsetCommit) -> Result<(), GroupError> {
+        self.mark_as_own(&mut commit);
         self.check_group_id_length(&commit.group)?;
         let partition = self.runtime.partition_of(&commit.group)?;
         let handle = self.committing_group(&partition, &commit)?;

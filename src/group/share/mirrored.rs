@@ -1,8 +1,8 @@
-//! Stores the start offsets that a link copies from another cluster, unless the share group has run here.
+//! Stores the start offsets that a link copies from another cluster, unless the share group has run or was reset here.
 
 use super::members::check_share_group;
 use super::requests::WaitingLetters;
-use super::state_store::{Replicated, fresh_state_epoch, partition_count};
+use super::state_store::{Replicated, epoch_of_mirror_reset, fresh_state_epoch, partition_count};
 use super::states::StateChanges;
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
@@ -11,8 +11,8 @@ use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::share_state::NO_START;
 
 impl Coordinator {
-    /// Resolves once the starts are replicated. Returns false, and stores nothing, if the group has had a member here
-    /// since `since_ms`, or is no share group here. With `only_missing`, no start is replaced.
+    /// Resolves once the starts are replicated. Returns false, and stores nothing, if the group has had a member or a
+    /// reset here since `since_ms`, or is no share group here. With `only_missing`, no start is replaced.
     pub async fn store_mirrored_starts(
         &self,
         group: &str,
@@ -33,6 +33,11 @@ impl Coordinator {
             let (states, mut changes) = (&state.offsets.shares, StateChanges::new());
             for (id, start) in starts {
                 let present = states.all().get(&id).filter(|present| present.start != NO_START);
+                if present.is_some_and(|it| Some(it.state_epoch) == epoch_of_mirror_reset(&image, id.topic))
+                    && image.mirrors.topics.get(&id.topic).is_some_and(|mirror| mirror.since_ms >= since_ms)
+                {
+                    return Ok(None);
+                }
                 if present.is_none_or(|it| !only_missing && (it.start != start || !it.runs.is_empty())) {
                     let count = partition_count(&image, id)?;
                     states.reset(id, count, (start, fresh_state_epoch(&partition)), &mut changes);

@@ -108,6 +108,7 @@ impl Coordinator {
             let mut changes = StateChanges::new();
             for (id, start) in starts {
                 let count = partition_count(&image, id)?;
+                let state_epoch = epoch_of_mirror_reset(&image, id.topic).unwrap_or(state_epoch);
                 state.offsets.shares.reset(id, count, (start.max(NO_START), state_epoch), &mut changes);
             }
             self.runtime.check_letters(group, &state.offsets.shares, &changes, letters)?;
@@ -255,4 +256,10 @@ pub(super) fn partition_count(image: &Image, id: TopicPartition) -> Result<usize
 /// Returns the low bits of the log's end. A counter would start again after a deletion, and then let late writes in.
 pub(super) fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
     i32::try_from(partition.log.end().0 & i64::from(i32::MAX)).unwrap_or_default()
+}
+
+/// Returns the state epoch of an operator's reset in a mirror topic, by which the link knows to leave the start alone.
+/// No leader gets a negative epoch, and each reversal raises the floor.
+pub(super) fn epoch_of_mirror_reset(image: &Image, topic: TopicId) -> Option<i32> {
+    image.mirrors.topics.get(&topic).filter(|mirror| !mirror.is_promoted()).map(|mirror| -mirror.epoch_floor.0)
 }

@@ -40,6 +40,9 @@ pub trait MirroredGroups: Send + Sync + 'static {
 
     /// Resolves once the offsets are replicated. Returns false, and stores nothing, if the group has run here.
     fn store(&self, copy: OffsetCopy) -> BoxFuture<'_, Result<bool, String>>;
+
+    /// Lets the retention of old offsets begin again. `is_chosen` gets the name of a group and that of a topic.
+    fn renew<'a>(&'a self, is_chosen: &'a (dyn Fn(&str, &str) -> bool + Sync)) -> BoxFuture<'a, Result<(), String>>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! Copies the offsets of the groups that this broker coordinates, and compares them with the source's.
 //!
-//! A paused link or topic gets no offsets. The rounds go on, so that the states of groups stay true.
+//! A paused link or topic gets no offsets. The rounds go on, so that the states of groups stay true, and so that
+//! the offsets which were copied before do not expire.
 
 use super::context::SyncContext;
 use super::error::SyncError;
@@ -20,6 +21,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const WRITES_AT_ONCE: usize = 64;
+/// The time between two searches for old offsets. The shortest retention of offsets is a minute.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
 /// No broker of the source lists a group for a moment while its coordinator changes. For this long it counts as behind.
 const UNLISTED_WAIT: Duration = Duration::from_secs(3);
 /// Offsets that are held back for longer are a problem of the link.
@@ -30,6 +33,7 @@ const HELD_PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct OffsetCopier {
     groups: BTreeMap<String, KnownGroup>,
     held: HeldOffsets,
+    renewed_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -49,8 +53,8 @@ impl OffsetCopier {
     pub(crate) fn held_problem(&self) -> Option<String> {
         let (partition, _) = self.held.obstacle().filter(|(_, waited)| *waited > HELD_PATIENCE)?;
         Some(format!(
-            "newer ones wait until the transactions in {partition} have ended and are copied, so a failover now would \
-             repeat more work"
+            "newer ones wait until the transactions or dead letters in {partition} are complete and copied, so a \
+             failover now would repeat more work"
         ))
     }
 
@@ -81,7 +85,33 @@ impl OffsetCopier {
             !is_gone && context.groups.is_coordinated_here(name)
         });
         self.held.released.retain(|name, _| self.groups.contains_key(name));
+        if sealed_topics.is_none() && self.renewed_at.is_none_or(|at| clock::now() >= at + RENEWAL_INTERVAL) {
+            self.renewed_at = Some(clock::now());
+            return outcome.and(self.renew(context, link, selection, is_complete).await);
+        }
         outcome
+    }
+
+    /// Renews the offsets that the round could not store again. Only those that the source was seen to lack may expire.
+    async fn renew(
+        &self,
+        context: &SyncContext,
+        link: &Link,
+        selection: &Selection,
+        is_complete: bool,
+    ) -> Result<(), SyncError> {
+        let (image, mut are_halted) = (context.quorum.image(), BTreeMap::new());
+        for (id, mirror) in image.mirrors.topics_of(&link.name).filter(|(_, mirror)| !mirror.is_promoted()) {
+            let Some(topic) = image.topic(id) else { continue };
+            are_halted
+                .insert(topic.name.clone(), !is_complete || link.paused || mirror.obstacle(&topic.name).is_some());
+        }
+        let is_chosen = |group: &str, topic: &str| {
+            let is_at_source = || self.groups.get(group).is_some_and(|known| known.progress.topics.contains(topic));
+            are_halted.get(topic).is_some_and(|is_halted| is_at_source() || (*is_halted && selection.has_group(group)))
+        };
+        let renewed = context.groups.renew(&is_chosen).await;
+        renewed.map_err(|reason| SyncError::Local(format!("cannot keep the copied offsets from expiring: {reason}")))
     }
 
     async fn copy(
