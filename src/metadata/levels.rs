@@ -106,6 +106,8 @@ features! {
     6 Flows "lasting permissions for the schemas of delayed records and dead letters";
     /// After a crash, release 0.5 would not complete the exchange of the files.
     6 StoreRebuild "shortening the file of the metadata log";
+    /// Links also store the topic ids that their sources gain.
+    6 MirrorRejoin "mirrors that follow a truncated source";
     6 ListedVoters "votes for the controllers that join a single node";
     /// The image keeps the forks of partitions, and committed offsets carry their topic id and epoch.
     6 Forks "positions that follow unclean elections and recreated topics";

@@ -84,6 +84,18 @@ pub enum MirrorChange {
         base: i64,
         retires_earlier: bool,
     },
+    /// Cuts a partition that has stopped because its source has other records, and lets it copy on from `common_end`.
+    /// Counts only if `attempt` is the partition's current one.
+    Rejoin {
+        partition: TopicPartition,
+        attempt: u32,
+        common_end: Offset,
+    },
+    /// Stores the id of a source's topic that had none when the copy began.
+    NoteSourceId {
+        topic: TopicId,
+        source_topic_id: TopicId,
+    },
 }
 
 /// The source of a new mirror topic.

@@ -144,6 +144,9 @@ fn of_access_changes(changes: &[AccessChange]) -> Option<Feature> {
 }
 
 fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
+    if changes.iter().any(|change| matches!(change, MirrorChange::Rejoin { .. } | MirrorChange::NoteSourceId { .. })) {
+        return Some(Feature::MirrorRejoin);
+    }
     let copies_schemas = |change: &MirrorChange| match change {
         MirrorChange::CreateLink { settings, .. } | MirrorChange::AlterLink { settings, .. } => {
             settings.schemas().is_some()

@@ -7,11 +7,13 @@
 //!                └→ cutover: promotion and failover · reverse: a former source becomes the mirror
 //!
 //! sync/: topics, configs, ACLs and group offsets · check: what will not carry over · verify: is the copy equal?
+//! common_end: where do two logs part?
 //! ```
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
 pub mod check;
+pub mod common_end;
 pub mod cutover;
 pub mod engine;
 mod memory;

@@ -15,6 +15,11 @@ pub(crate) fn for_read() -> Lease {
     pool.charge((pool.limit() / 32).clamp(READ_BYTES_MIN, READ_BYTES_MAX))
 }
 
+/// Returns the memory of one short read from each of two logs.
+pub(crate) fn for_probe() -> Lease {
+    pool(Share::Mirroring).charge(2 * READ_BYTES_MIN)
+}
+
 /// Returns the most keys of one table, and its memory. A partition with more keys is read several times.
 pub(crate) fn for_key_table() -> (usize, Lease) {
     let pool = pool(Share::Mirroring);

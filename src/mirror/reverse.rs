@@ -1,5 +1,8 @@
 //! Makes this cluster the mirror of its former mirror. Only the records that were written there since are copied.
+//!
+//! A mirror whose source has lost records *rejoins* that source in the same way.
 
+use super::common_end::CommonEnd;
 use super::cutover::CutoverError;
 use super::engine::Engine;
 use super::source::client::{Source, Target};
@@ -10,17 +13,20 @@ use super::sync::selection::Selection;
 use highwater_client::messages::topic_name;
 use highwater_ids::*;
 use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::LinkSettings;
+use highwater_metadata::image::mirrors::{Fault, LinkSettings, MirrorTopic};
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::mirror_change::{MirrorChange, ReversedTopic};
+use highwater_metadata::mirror_change::{MirrorChange, ReversedTopic, TopicOrigin};
 use highwater_platform::clock;
 use highwater_wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{self, OffsetForLeaderEpochRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Debug)]
+const NO_COPY: &str = "has a namesake in the other cluster that is no copy of this one";
+
+#[derive(Clone, Debug, Default)]
 pub struct ReversePlan {
     pub source_cluster_id: String,
     pub topics: Vec<(String, ReversedTopic)>,
@@ -28,9 +34,17 @@ pub struct ReversePlan {
     pub source_starts: BTreeMap<TopicPartition, Offset>,
     /// Selected topics of both clusters that cannot be reversed, with the reasons.
     pub left_out: Vec<(String, &'static str)>,
+    /// The partitions whose common ends must be read from the logs, with the ends that seals and forks suggest.
+    pub presumed_ends: BTreeMap<TopicPartition, Option<Offset>>,
+    /// Mirror partitions that have stopped and need a new common end, each with its `attempt` in the image.
+    pub rejoining: BTreeMap<TopicPartition, u32>,
+    /// Topics whose origin the other cluster does not know, as after a restore. Only equal records show a copy.
+    without_origin: BTreeSet<TopicId>,
+    are_named: bool,
 }
 
-type Origins = BTreeMap<(String, i32), MirrorOrigin>;
+/// A partition is missing if the other cluster gave an error for it.
+type Origins = BTreeMap<(String, i32), Option<MirrorOrigin>>;
 
 impl Engine {
     /// Asks the other cluster how much of the named topics it had copied. Without names it takes every selected topic of
@@ -64,33 +78,31 @@ impl Engine {
         let is_chosen =
             |name: &&String| if names.is_empty() { selection.has_topic(name) } else { names.contains(name) };
         let pairs: Vec<(&Topic, &SourceTopic)> = metadata.topics.keys().filter(is_chosen).filter_map(pair).collect();
-        let origins = origins(&source, &pairs).await?;
+        let writable = Vec::from_iter(pairs.iter().map(|it| it.0).filter(|it| !image.mirrors.is_read_only(it.id)));
+        let origins = if writable.is_empty() { Origins::new() } else { origins(&source, &writable).await? };
 
-        let (mut topics, mut left_out) = (Vec::new(), Vec::new());
+        let (source_cluster_id, are_named) = (metadata.cluster_id.clone(), !names.is_empty());
+        let mut plan = ReversePlan { source_cluster_id, are_named, ..ReversePlan::default() };
         for (ours, theirs) in pairs {
-            match reversed(&image, link, ours, theirs, &origins) {
-                Ok(topic) => topics.push((ours.name.clone(), topic)),
-                Err(reason) => left_out.push((ours.name.clone(), reason)),
-            }
+            let added = match image.mirrors.topics.get(&ours.id).filter(|mirror| !mirror.is_promoted()) {
+                Some(mirror) if mirror.link.as_deref() != Some(link) => Err("is a mirror of another link"),
+                Some(mirror) => plan.add_mirror(ours, mirror, theirs),
+                None => plan.add_former_source(&image, ours, theirs, &origins),
+            };
+            plan.left_out.extend(added.err().map(|reason| (ours.name.clone(), reason)));
         }
-        if let Some((name, reason)) = left_out.first().filter(|_| !names.is_empty() || topics.is_empty()) {
-            return Err(CutoverError::Refused(format!("topic '{name}' {reason}")));
-        }
-        if topics.is_empty() {
-            let reason = "no topic of both clusters is selected; check --topics and --exclude-topics";
-            return Err(CutoverError::Refused(reason.into()));
-        }
+        plan.check_selection()?;
 
         let (mut ids, mut asked) = (Vec::new(), Vec::new());
-        for (name, topic) in &topics {
+        for (name, topic) in &plan.topics {
             for index in (0..).take(topic.common_ends.len()) {
                 ids.push(TopicPartition::new(topic.topic, index));
                 asked.push((name.clone(), index));
             }
         }
         let starts = source.offsets(&metadata, &asked, OffsetQuery::Start).await;
-        let source_starts = ids.into_iter().zip(starts.into_iter().collect::<Result<Vec<_>, _>>()?).collect();
-        Ok(ReversePlan { source_cluster_id: metadata.cluster_id.clone(), topics, source_starts, left_out })
+        plan.source_starts = ids.into_iter().zip(starts.into_iter().collect::<Result<Vec<_>, _>>()?).collect();
+        Ok(plan)
     }
 
     /// Creates the link or gives it these settings, and makes the planned topics its mirrors. A partition with records
@@ -125,9 +137,129 @@ impl Engine {
         }
     }
 
-    /// Lets the leaders of these reversed topics cut off the records that the other cluster lacks.
+    /// Lets the leaders cut off the records that the other cluster lacks, in rejoining partitions and in these `topics`.
     pub async fn cut_tails(&self, link: &str, plan: &ReversePlan, topics: &BTreeSet<&str>) -> Result<(), CutoverError> {
+        let mut rejoins = Vec::new();
+        for (_, partition, common_end) in plan.partitions() {
+            let attempt = plan.rejoining.get(&partition).copied();
+            rejoins.extend(attempt.map(|attempt| MirrorChange::Rejoin { partition, attempt, common_end }));
+        }
+        self.change(rejoins).await?;
         self.change(reversals(link, plan, true, |name| topics.contains(name))).await
+    }
+}
+
+impl ReversePlan {
+    /// Returns each partition with the name of its topic, and with its common end.
+    pub fn partitions(&self) -> Vec<(&str, TopicPartition, Offset)> {
+        let mut all = Vec::new();
+        for (name, topic) in &self.topics {
+            let ends = (0..).zip(&topic.common_ends);
+            all.extend(ends.map(|(index, end)| (name.as_str(), TopicPartition::new(topic.topic, index), *end)));
+        }
+        all
+    }
+
+    /// Completes the plan with the outcomes of the comparisons for `presumed_ends`.
+    pub fn take_common_ends(&mut self, found: &BTreeMap<TopicPartition, CommonEnd>) -> Result<(), CutoverError> {
+        for (name, mut topic) in std::mem::take(&mut self.topics) {
+            let (mut is_copy, mut is_compared) = (!self.without_origin.contains(&topic.topic), true);
+            for (index, end) in (0..).zip(&mut topic.common_ends) {
+                let id = TopicPartition::new(topic.topic, index);
+                let Some(presumed) = self.presumed_ends.get(&id) else { continue };
+                match found.get(&id) {
+                    None => is_compared = false,
+                    // An earlier run has stored an end that still holds.
+                    Some(it) if self.rejoining.contains_key(&id) && presumed.is_some_and(|end| end <= it.offset) => {
+                        self.rejoining.remove(&id);
+                    }
+                    Some(it) => (*end, is_copy) = (it.offset, is_copy || it.has_equal_batch),
+                }
+            }
+            match (is_compared, is_copy) {
+                (true, true) => self.topics.push((name, topic)),
+                (true, false) => self.left_out.push((name, NO_COPY)),
+                (false, _) => self.left_out.push((name, "has a leader that cannot compare it before its upgrade")),
+            }
+        }
+        self.check_selection()
+    }
+
+    fn check_selection(&self) -> Result<(), CutoverError> {
+        if let Some((name, reason)) = self.left_out.first().filter(|_| self.are_named || self.topics.is_empty()) {
+            return Err(CutoverError::Refused(format!("topic '{name}' {reason}")));
+        }
+        if self.topics.is_empty() {
+            let reason = "no topic of both clusters is selected; check --topics and --exclude-topics";
+            return Err(CutoverError::Refused(reason.into()));
+        }
+        Ok(())
+    }
+
+    fn add_former_source(
+        &mut self,
+        image: &Image,
+        ours: &Topic,
+        theirs: &SourceTopic,
+        origins: &Origins,
+    ) -> Result<(), &'static str> {
+        let first = origins.get(&(ours.name.clone(), 0)).ok_or(NO_COPY)?;
+        if first.is_some_and(|origin| origin.source_topic_id != ours.id) {
+            return Err(NO_COPY);
+        }
+        if image.mirrors.was_promoted_after(ours.id, theirs.id, theirs.origin().source_epoch) {
+            return Err("was promoted here last; send the command to the other cluster");
+        }
+        check_partitions(ours, theirs)?;
+        let mut presumed = BTreeMap::new();
+        for partition in (0..).take(ours.partitions.len()).map(|index| TopicPartition::new(ours.id, index)) {
+            let origin = origins.get(&(ours.name.clone(), partition.partition)).copied().flatten();
+            if first.is_some() && origin.is_none_or(|origin| origin.mirrored_end.is_none()) {
+                return Err("is still a mirror in the other cluster; promote or fail over there first");
+            }
+            let sealed = origin.and_then(|origin| origin.intact_end).filter(|(_, end)| *end < OFFSET_MAX);
+            let end = sealed.and_then(|(epoch, offset)| image.intact_end(Position { partition, epoch, offset }));
+            presumed.insert(partition, end);
+        }
+        self.add(ours, theirs.origin(), presumed.values().map(|end| end.unwrap_or_default()).collect());
+        self.presumed_ends.extend(presumed);
+        self.without_origin.extend(first.is_none().then_some(ours.id));
+        Ok(())
+    }
+
+    /// Adds a topic that an earlier run has reversed, or whose source has lost records.
+    fn add_mirror(&mut self, ours: &Topic, mirror: &MirrorTopic, theirs: &SourceTopic) -> Result<(), &'static str> {
+        if !theirs.may_have_id(mirror.source_topic_id) {
+            return Err(NO_COPY);
+        }
+        if !mirror.partitions.iter().any(|partition| partition.reversal.is_some() || partition.has_parted()) {
+            return Err("is a mirror of the other cluster already");
+        }
+        check_partitions(ours, theirs)?;
+        for (index, partition) in (0..).zip(&mirror.partitions) {
+            let stored = match partition.fault {
+                Some(Fault::UncopiedTail { common_end, .. }) => Some(common_end),
+                Some(Fault::Diverged { .. }) => None,
+                _ => continue,
+            };
+            self.presumed_ends.insert(TopicPartition::new(ours.id, index), stored);
+            self.rejoining.insert(TopicPartition::new(ours.id, index), partition.attempt);
+        }
+        let ends = mirror.partitions.iter().map(|it| it.reversal.map_or(Offset::ZERO, |it| it.common_end));
+        self.add(ours, TopicOrigin { source_topic_id: mirror.source_topic_id, ..theirs.origin() }, ends.collect());
+        Ok(())
+    }
+
+    fn add(&mut self, ours: &Topic, origin: TopicOrigin, common_ends: Vec<Offset>) {
+        let topic = ReversedTopic { topic: ours.id, origin, common_ends, at_ms: clock::wall_ms() };
+        self.topics.push((ours.name.clone(), topic));
+    }
+}
+
+fn check_partitions(ours: &Topic, theirs: &SourceTopic) -> Result<(), &'static str> {
+    match ours.partitions.len() > theirs.partitions.len() {
+        true => Err("has fewer partitions in the other cluster; add them there first"),
+        false => Ok(()),
     }
 }
 
@@ -136,9 +268,9 @@ fn reversals(link: &str, plan: &ReversePlan, cuts_tail: bool, is_chosen: impl Fn
     chosen.map(|(_, topic)| MirrorChange::Reverse { link: link.into(), topic: topic.clone(), cuts_tail }).collect()
 }
 
-async fn origins(source: &Source, pairs: &[(&Topic, &SourceTopic)]) -> Result<Origins, SourceError> {
+async fn origins(source: &Source, topics: &[&Topic]) -> Result<Origins, SourceError> {
     let mut request = OffsetForLeaderEpochRequest::default().with_replica_id(messages::BrokerId(-1));
-    for (ours, _) in pairs {
+    for ours in topics {
         let mut topic = OffsetForLeaderTopic::default().with_topic(topic_name(&ours.name));
         for number in (0..).take(ours.partitions.len()) {
             let mut partition = OffsetForLeaderPartition::default().with_partition(number);
@@ -149,36 +281,9 @@ async fn origins(source: &Source, pairs: &[(&Topic, &SourceTopic)]) -> Result<Or
     }
     let mut origins = Origins::new();
     for topic in source.call(Target::Any, 4..=4, &request).await?.topics {
-        for partition in &topic.partitions {
-            origins
-                .extend(MirrorOrigin::of(partition).map(|it| ((topic.topic.0.to_string(), partition.partition), it)));
+        for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
+            origins.insert((topic.topic.0.to_string(), partition.partition), MirrorOrigin::of(partition));
         }
     }
     Ok(origins)
-}
-
-fn reversed(
-    image: &Image,
-    link: &str,
-    ours: &Topic,
-    theirs: &SourceTopic,
-    origins: &Origins,
-) -> Result<ReversedTopic, &'static str> {
-    if origins.get(&(ours.name.clone(), 0)).is_none_or(|origin| origin.source_topic_id != ours.id) {
-        return Err("has a namesake in the other cluster that is no copy of this one");
-    }
-    if image.mirrors.topics.get(&ours.id).is_some_and(|it| !it.is_promoted() && it.link.as_deref() != Some(link)) {
-        return Err("is a mirror of another link");
-    }
-    let origin = theirs.origin();
-    if image.mirrors.was_promoted_after(ours.id, theirs.id, origin.source_epoch) {
-        return Err("was promoted here last; send the command to the other cluster");
-    }
-    if ours.partitions.len() > theirs.partitions.len() {
-        return Err("has fewer partitions in the other cluster; add them there first");
-    }
-    let end = |number| origins.get(&(ours.name.clone(), number))?.mirrored_end.filter(|end| *end < OFFSET_MAX);
-    let common_ends = (0..).take(ours.partitions.len()).map(end).collect::<Option<Vec<Offset>>>();
-    let common_ends = common_ends.ok_or("is still a mirror in the other cluster; promote or fail over there first")?;
-    Ok(ReversedTopic { topic: ours.id, origin, common_ends, at_ms: clock::wall_ms() })
 }

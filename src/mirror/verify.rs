@@ -21,7 +21,7 @@ pub use compare::Tally;
 
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// The pause after an empty response of a source that throttles.
-const EMPTY_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const EMPTY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
@@ -56,18 +56,14 @@ pub struct Step {
 impl Verification<'_> {
     /// Compares from `from` on, and at most up to `end`. Records below the log start of either side are left out.
     pub async fn step(&self, from: Offset, end: Option<Offset>) -> Result<Step, VerifyError> {
-        let (began, status) = (clock::now(), self.partition.status());
-        // A new leader's high watermark may be too low, and would hide records from the comparison.
-        let latest = self.partition.find_offset(OffsetSpec::Latest, false, LeaderEpoch::NONE);
-        let latest = latest.map_err(|error| VerifyError::Local(error.to_string()))?;
-        let here = latest.map_or(status.high_watermark, |found| found.offset);
+        let (began, Range { start: log_start, end: here }) = (clock::now(), self.readable()?);
         let end = end.map_or(here, |end| end.min(here));
         let (source_start, source_end) = tokio::try_join!(self.ask(OffsetQuery::Start), self.ask(OffsetQuery::End))?;
-        let (mut offset, mut tally) = (from.max(status.log_start).max(source_start), Tally::default());
+        let (mut offset, mut tally) = (from.max(log_start).max(source_start), Tally::default());
         let common_end = end.min(source_end);
         // The copy's start was read first, so it cannot have followed a later start of the source.
-        let source_only = from.max(source_start)..status.log_start.min(common_end);
-        let copy_only = from.max(status.log_start)..source_start.min(end);
+        let source_only = from.max(source_start)..log_start.min(common_end);
+        let copy_only = from.max(log_start)..source_start.min(end);
         while offset < common_end && tally.difference.is_none() && clock::now() - began < STEP_TIME {
             let (their_memory, our_memory) = (memory::for_read(), memory::for_read());
             let theirs =
@@ -95,14 +91,23 @@ impl Verification<'_> {
         Ok(Step { tally, next, end, source_end, source_only, copy_only })
     }
 
-    async fn ask(&self, query: OffsetQuery) -> Result<Offset, VerifyError> {
+    /// Returns the log start and the high watermark here.
+    pub(crate) fn readable(&self) -> Result<Range<Offset>, VerifyError> {
+        let status = self.partition.status();
+        // A new leader's high watermark may be too low, and would hide records from the comparison.
+        let latest = self.partition.find_offset(OffsetSpec::Latest, false, LeaderEpoch::NONE);
+        let latest = latest.map_err(|error| VerifyError::Local(error.to_string()))?;
+        Ok(status.log_start..latest.map_or(status.high_watermark, |found| found.offset))
+    }
+
+    pub(crate) async fn ask(&self, query: OffsetQuery) -> Result<Offset, VerifyError> {
         let found = self.source.offsets(self.metadata, &[(self.topic.to_string(), self.index)], query).await.pop();
         Ok(found.ok_or_else(|| VerifyError::Local("the source named no offset".into()))??)
     }
 }
 
 /// Reads from the log. Blocks.
-fn read(partition: &Partition, offset: Offset, max_bytes: usize) -> Result<Bytes, VerifyError> {
+pub(crate) fn read(partition: &Partition, offset: Offset, max_bytes: usize) -> Result<Bytes, VerifyError> {
     let request = ReadRequest {
         offset,
         max_bytes,

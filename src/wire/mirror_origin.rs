@@ -2,7 +2,7 @@
 //! much of its topic the other cluster had copied when it took over the writes.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use highwater_ids::{Offset, TopicId};
+use highwater_ids::{LeaderEpoch, Offset, TopicId};
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
 use uuid::Uuid;
@@ -16,6 +16,9 @@ pub struct MirrorOrigin {
     pub source_topic_id: TopicId,
     /// The end of the mirrored records; `None` until the partition takes writes.
     pub mirrored_end: Option<Offset>,
+    /// The end of those that no fork has replaced since, with a leader epoch in which the source had them. `None` while
+    /// a fork is open.
+    pub intact_end: Option<(LeaderEpoch, Offset)>,
 }
 
 impl MirrorOrigin {
@@ -28,16 +31,25 @@ impl MirrorOrigin {
     }
 
     pub fn add_to(self, partition: &mut EpochEndOffset) {
-        let mut bytes = BytesMut::with_capacity(24);
+        let mut bytes = BytesMut::with_capacity(36);
         bytes.put_slice(self.source_topic_id.0.as_bytes());
         bytes.put_i64(self.mirrored_end.map_or(-1, |end| end.0));
+        let (epoch, end) = self.intact_end.unwrap_or((LeaderEpoch::NONE, Offset(-1)));
+        bytes.put_i32(epoch.0);
+        bytes.put_i64(end.0);
         partition.unknown_tagged_fields.insert(TAG, bytes.freeze());
     }
 
     pub fn of(partition: &EpochEndOffset) -> Option<MirrorOrigin> {
         let (id, rest) = partition.unknown_tagged_fields.get(&TAG)?.split_first_chunk::<16>()?;
-        let end = i64::from_be_bytes(*rest.first_chunk::<8>()?);
-        let mirrored_end = (end >= 0).then_some(Offset(end));
-        Some(MirrorOrigin { source_topic_id: TopicId(Uuid::from_bytes(*id)), mirrored_end })
+        let offset = |bytes: &[u8; 8]| Some(Offset(i64::from_be_bytes(*bytes))).filter(|offset| offset.0 >= 0);
+        let (end, rest) = rest.split_first_chunk::<8>()?;
+        let mirrored_end = offset(end);
+        let intact_end = match rest.split_first_chunk::<4>() {
+            Some((epoch, end)) => offset(end.first_chunk()?).map(|end| (LeaderEpoch(i32::from_be_bytes(*epoch)), end)),
+            // Release 0.5 sends no more, so every fork of the source counts.
+            None => mirrored_end.map(|end| (LeaderEpoch::NONE, end)),
+        };
+        Some(MirrorOrigin { source_topic_id: TopicId(Uuid::from_bytes(*id)), mirrored_end, intact_end })
     }
 }

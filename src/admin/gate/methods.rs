@@ -22,7 +22,8 @@ const OPEN_PATHS: [&str; 9] = [
     "/grpc.health.v1.Health/Watch",
 ];
 /// Calls that need the role admin, and that a node forwards after it has checked the first caller.
-const FORWARDED_FOR_ADMINS: [&str; 3] = ["Audit/List", "Brokers/Stop", "Doctor/ListBundleFiles"];
+const FORWARDED_FOR_ADMINS: [&str; 4] =
+    ["Audit/List", "Brokers/Stop", "Doctor/ListBundleFiles", "Mirrors/FindCommonEnds"];
 /// The most items of a list that an audit line shows.
 const ITEMS_MAX: usize = 100;
 
@@ -211,6 +212,7 @@ fn listed(path: &str) -> Option<Method> {
         // These make the node dial an address with its credentials, and let that cluster grant permissions here.
         "Mirrors/Check" | "Mirrors/Create" => change(Admin, Some(link_creation)),
         "Mirrors/Reverse" => change(Admin, Some(link_reversal)),
+        "Mirrors/FindCommonEnds" => read(Admin, Some(link_comparison)),
         // These show what other callers and clients have done.
         "Audit/List" => read(Admin, None),
         "Doctor/ListBundleFiles" => read(Admin, fields!(ListBundleFilesRequest: node)),
@@ -266,6 +268,11 @@ fn link_reversal(bytes: &[u8]) -> Option<Value> {
     topics.truncate(ITEMS_MAX);
     let settings = settings.map(link_settings);
     Some(json!({ "name": name, "topics": topics, "settings": settings, "cut_tail": cut_tail, "cut_head": cut_head }))
+}
+
+fn link_comparison(bytes: &[u8]) -> Option<Value> {
+    let FindMirrorCommonEndsRequest { settings, .. } = Message::decode(bytes).ok()?;
+    Some(json!({ "settings": settings.map(link_settings) }))
 }
 
 /// The credentials are only the name of a file. An address that is a URL with a password is refused, and left out here.

@@ -34,7 +34,10 @@ pub(crate) async fn resume(links: &Links, request: ChangeMirrorRequest) -> Resul
     for (name, (_, topic)) in chosen.topics.iter().filter(|(_, (_, topic))| is_mirror(topic)) {
         for (number, partition) in topic.partitions.iter().enumerate() {
             if let Some(Fault::Overtaken { end, source_start }) = partition.fault {
-                gaps.push(format!("{end} to {} of {name}-{number}", source_start.0 - 1));
+                gaps.push(match end < source_start {
+                    true => format!("{end} to {} of {name}-{number}", source_start.0 - 1),
+                    false => format!("below {end} of {name}-{number}"),
+                });
             }
         }
     }

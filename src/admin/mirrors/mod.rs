@@ -1,7 +1,7 @@
 //! The `Mirrors` service: the commands of `highwater mirror`.
 //!
 //! ```text
-//! service ─┬→ setup:    check, create, reverse ─→ mirror/check; reversal, mirror/reverse
+//! service ─┬→ setup:    check, create, reverse ─→ mirror/check; common_ends, reversal, mirror/reverse
 //!          ├→ status:   the image, and the progress of every broker ─→ time_left
 //!          ├→ verify:   metadata, and the partition's leader ─→ mirror/verify
 //!          ├→ changes:  pause, resume, delete ─→ last_copies: does the source still have the records?
@@ -13,6 +13,7 @@
 
 mod bans;
 mod changes;
+mod common_ends;
 mod last_copies;
 mod links;
 mod local_groups;

@@ -11,13 +11,12 @@ use super::local_groups;
 use highwater_admin_context::errors;
 use highwater_ids::{BrokerId, Offset, TopicPartition};
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::Fault;
+use highwater_metadata::levels::Feature;
 use highwater_mirror::check::{Report, Severity};
 use highwater_mirror::reverse::ReversePlan;
 use highwater_mirror::sync::selection::Selection;
 use highwater_proto::admin::transactions_server::Transactions;
 use highwater_proto::admin::{DescribeTransactionRequest, ListTransactionsRequest};
-use highwater_text::words::listed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -78,6 +77,7 @@ impl Reversal<'_> {
             };
             report.add(severity, "topic", topic, problem, remedy);
         }
+        self.report_limits(&losses, report);
         for topic in topics_of(&losses.heads) {
             let (count, offsets) = describe(&losses.heads, topic);
             let problem = format!("The other cluster no longer has the first {count} offsets: {offsets}.");
@@ -95,6 +95,25 @@ impl Reversal<'_> {
             report.add(Severity::Warning, "link", self.link, problem, "Stop the transactional producers here.");
         }
         Ok(losses)
+    }
+
+    /// Names the cuts that cannot be made, and those that take more than the records that differ.
+    fn report_limits(&self, losses: &Losses, report: &mut Report) {
+        let image = self.links.image();
+        let copy_again = "Save the records that you need, delete the topic here, and let a link copy it again.";
+        for (name, id, common_end) in self.plan.partitions() {
+            if let Some(refusal) = self.plan.rejoining.get(&id).and(image.require(Feature::MirrorRejoin).err()) {
+                report.add(Severity::Error, "topic", name, format!("It cannot be cut: {refusal}."), copy_again);
+            }
+            let Some(tail) = losses.tails.get(&(name.to_string(), id.partition)) else { continue };
+            if image.tiers.partitions.get(&id).is_some_and(|entry| entry.covered_end() > common_end) {
+                let problem = "It is tiered beyond the offset where the two clusters part, so it cannot be cut.";
+                report.add(Severity::Error, "topic", name, problem, copy_again);
+            } else if common_end < tail.start && image.schedule_target(name).is_some() {
+                let problem = "This cluster has deleted records that may still be pending in the other one.";
+                report.add(Severity::Note, "topic", name, problem, "The cut takes all, and the link copies it again.");
+            }
+        }
     }
 
     /// The failover has aborted these transactions, and this cluster's coordinators do not know that.
@@ -127,7 +146,9 @@ impl Reversal<'_> {
 
     async fn cut(&self, named: &Losses, report: &mut Report) -> Result<(), Status> {
         let frozen = retried(|| self.stopped_losses()).await?;
-        let is_named = |id, tail: &Range<Offset>| named.tails.get(id).is_some_and(|named| tail.end <= named.end);
+        let is_named = |id, tail: &Range<Offset>| {
+            named.tails.get(id).is_some_and(|named| named.start <= tail.start && tail.end <= named.end)
+        };
         if let Some(((topic, _), _)) = frozen.tails.iter().find(|(id, tail)| !is_named(*id, tail)) {
             let (count, offsets) = describe(&frozen.tails, topic);
             return Err(Status::failed_precondition(format!(
@@ -148,8 +169,13 @@ impl Reversal<'_> {
                 below_start.push(overrun);
             }
         }
-        let topics = topics_of(&frozen.tails);
-        if !topics.is_empty() {
+        let mut topics = BTreeSet::new();
+        for (name, id, _) in self.plan.partitions() {
+            if frozen.tails.contains_key(&(name.to_string(), id.partition)) && !self.plan.rejoining.contains_key(&id) {
+                topics.insert(name);
+            }
+        }
+        if !topics.is_empty() || !self.plan.rejoining.is_empty() {
             self.links.copier.engine.cut_tails(self.link, self.plan, &topics).await.map_err(errors::of_cutover)?;
             retried(|| self.check_cut()).await?;
         }
@@ -180,9 +206,10 @@ impl Reversal<'_> {
         for (name, index) in losses.tails.keys() {
             let Some(id) = image.topic_ids.get(name).map(|id| TopicPartition::new(*id, *index)) else { continue };
             let is_copying = image.mirrors.topics.get(&id.topic).is_some_and(|topic| topic.is_copying());
-            let is_stopped = image.mirrors.partition(id).is_some_and(|it| {
-                matches!(it.fault, Some(Fault::UncopiedTail { .. })) || it.reversal.is_some_and(|it| it.cuts_tail)
-            });
+            let is_stopped = image
+                .mirrors
+                .partition(id)
+                .is_some_and(|it| it.has_parted() || it.reversal.is_some_and(|it| it.cuts_tail));
             if is_copying && !is_stopped {
                 return Err(Status::unavailable(format!("the leader of {name}-{index} has not reached the source")));
             }
@@ -194,12 +221,9 @@ impl Reversal<'_> {
     async fn losses(&self) -> Result<Losses, Status> {
         let (image, mut losses) = (self.links.parts.proven_image().await?, Losses::default());
         let mut by_leader = BTreeMap::<BrokerId, Vec<(&str, TopicPartition, Offset)>>::new();
-        for (name, topic) in &self.plan.topics {
-            for (index, common_end) in (0..).zip(&topic.common_ends) {
-                let id = TopicPartition::new(topic.topic, index);
-                let leader = image.partition(id).and_then(|it| it.leader).ok_or_else(|| not_led(name, index))?;
-                by_leader.entry(leader).or_default().push((name, id, *common_end));
-            }
+        for (name, id, common_end) in self.plan.partitions() {
+            let leader = image.partition(id).and_then(|it| it.leader).ok_or_else(|| not_led(name, id.partition))?;
+            by_leader.entry(leader).or_default().push((name, id, common_end));
         }
         for (leader, partitions) in by_leader {
             let silent = |reason| Status::unavailable(format!("cannot ask broker {leader}: {reason}"));
@@ -211,8 +235,13 @@ impl Reversal<'_> {
                 let state = states.get(&id).filter(|state| state.is_leader && Some(state.leader_epoch) >= epoch);
                 let (state, key) =
                     (state.ok_or_else(|| not_led(name, id.partition))?, (name.to_string(), id.partition));
-                let is_mirror = image.mirrors.is_read_only(id.topic);
-                let reversal = image.mirrors.partition(id).and_then(|it| it.reversal).filter(|_| is_mirror);
+                let mirrored = image.mirrors.partition(id).filter(|_| image.mirrors.is_read_only(id.topic));
+                // Until its cut, a partition that rejoins counts like that of a former source.
+                let mirrored =
+                    mirrored.filter(|it| !it.has_parted() || self.plan.rejoining.get(&id) != Some(&it.attempt));
+                let (is_mirror, reversal) = (mirrored.is_some(), mirrored.and_then(|it| it.reversal));
+                // The leader cuts at the stored end, which another run may have found.
+                let common_end = reversal.map_or(common_end, |it| it.common_end);
                 // A topic that is reversed already has the other cluster's records behind the common end.
                 let is_own = !is_mirror
                     || reversal.is_some_and(|it| state.log_start < state.log_end && state.last_epoch < it.epoch);
@@ -317,10 +346,10 @@ impl Overrun {
 fn is_cut(image: &Image, topic: &str, index: i32) -> bool {
     let id = image.topic_ids.get(topic).filter(|id| image.mirrors.is_read_only(**id));
     let partition = id.and_then(|id| image.mirrors.partition(TopicPartition::new(*id, index)));
-    partition.and_then(|it| it.reversal).is_some_and(|reversal| reversal.cuts_tail)
+    partition.filter(|it| !it.has_parted()).and_then(|it| it.reversal).is_some_and(|reversal| reversal.cuts_tail)
 }
 
-fn not_led(topic: &str, index: i32) -> Status {
+pub(super) fn not_led(topic: &str, index: i32) -> Status {
     Status::unavailable(format!("{topic}-{index} has no leader; retry"))
 }
 
@@ -332,11 +361,11 @@ fn topics_of(stretches: &Stretches) -> BTreeSet<&str> {
 fn describe(stretches: &Stretches, topic: &str) -> (i64, String) {
     let own = stretches.range((topic.to_string(), 0)..=(topic.to_string(), i32::MAX));
     let texts = own.clone().map(|((_, index), it)| format!("{} to {} of partition {index}", it.start, it.end.0 - 1));
-    (own.map(|(_, it)| it.end - it.start).sum(), listed(texts))
+    (own.map(|(_, it)| it.end - it.start).sum(), Vec::from_iter(texts).join(", "))
 }
 
 /// Repeats a step while a leader or a coordinator is unavailable.
-async fn retried<T, F: Future<Output = Result<T, Status>>>(step: impl Fn() -> F) -> Result<T, Status> {
+pub(super) async fn retried<T, F: Future<Output = Result<T, Status>>>(step: impl Fn() -> F) -> Result<T, Status> {
     let deadline = Instant::now() + WAIT_MAX;
     loop {
         match step().await {

@@ -1,7 +1,7 @@
 //! The methods of the `Mirrors` service.
 
 use super::links::Links;
-use super::{changes, promotion, setup, status, takeover, verify};
+use super::{changes, common_ends, promotion, setup, status, takeover, verify};
 use crate::groups::GroupsService;
 use crate::transactions::TransactionsService;
 use highwater_admin_context::audit_notes::RefusedItems;
@@ -11,8 +11,9 @@ use highwater_proto::admin::mirrors_server::Mirrors;
 use highwater_proto::admin::{
     ChangeMirrorRequest, ChangeMirrorResponse, CopyMirrorOffsetsRequest, CopyMirrorOffsetsResponse,
     CreateMirrorRequest, DeleteMirrorRequest, DescribeMirrorsRequest, DescribeMirrorsResponse,
-    FindMirrorDifferencesRequest, FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest,
-    ReverseMirrorRequest, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse,
+    FindMirrorCommonEndsRequest, FindMirrorCommonEndsResponse, FindMirrorDifferencesRequest,
+    FindMirrorDifferencesResponse, MirrorReport, MirrorSeverity, PromoteMirrorRequest, ReverseMirrorRequest,
+    VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse,
 };
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -74,7 +75,7 @@ impl Mirrors for MirrorsService {
     }
 
     async fn reverse(&self, request: Request<ReverseMirrorRequest>) -> Reply<MirrorReport> {
-        setup::reverse(&self.links, request.into_inner()).await.map(report_response)
+        setup::reverse(&self.links, &self.comparisons, request.into_inner()).await.map(report_response)
     }
 
     async fn delete(&self, request: Request<DeleteMirrorRequest>) -> Reply<ChangeMirrorResponse> {
@@ -83,6 +84,13 @@ impl Mirrors for MirrorsService {
 
     async fn describe_node(&self, request: Request<DescribeMirrorsRequest>) -> Reply<DescribeMirrorsResponse> {
         Ok(Response::new(status::of_node(&self.links, request.get_ref())))
+    }
+
+    async fn find_common_ends(
+        &self,
+        request: Request<FindMirrorCommonEndsRequest>,
+    ) -> Reply<FindMirrorCommonEndsResponse> {
+        common_ends::find(&self.links, &self.comparisons, request.into_inner()).await.map(Response::new)
     }
 
     async fn copy_offsets(&self, request: Request<CopyMirrorOffsetsRequest>) -> Reply<CopyMirrorOffsetsResponse> {

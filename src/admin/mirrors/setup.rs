@@ -2,7 +2,7 @@
 
 use super::links::{self, Links};
 use super::reversal::{self, Reversal};
-use super::{schemas, settings};
+use super::{common_ends, schedules, schemas, settings};
 use highwater_admin_context::errors;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::access::change::AccessChange;
@@ -16,6 +16,7 @@ use highwater_platform::clock;
 use highwater_proto::admin::{CreateMirrorRequest, MirrorFinding, MirrorReport, MirrorSeverity, ReverseMirrorRequest};
 use std::cmp::Reverse;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -65,7 +66,11 @@ pub(crate) async fn check(links: &Links, request: CreateMirrorRequest, creates: 
     Ok(encode(report))
 }
 
-pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Result<MirrorReport, Status> {
+pub(crate) async fn reverse(
+    links: &Links,
+    turns: &Semaphore,
+    request: ReverseMirrorRequest,
+) -> Result<MirrorReport, Status> {
     let ReverseMirrorRequest { name, topics, settings, cut_tail: cuts_tail, cut_head: cuts_head } = request;
     let (engine, image) = (&links.copier.engine, links.parts.proven_image().await?);
     let given = settings.unwrap_or_default();
@@ -78,6 +83,7 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
         settings.options.remove(UNDERSCORED_TOPICS);
     }
     let mut plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
+    common_ends::prove(links, turns, &settings, &mut plan).await?;
     reversal::date_after_groups(links, &selection, &mut plan).await?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
@@ -87,6 +93,7 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
     }
     let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
     let losses = reversal.measure(&mut report).await?;
+    schedules::warn_of_split(&image, &mut report);
     schemas::check(links, &name, &settings, true, &mut report).await;
     report.findings.sort_by_key(|finding| Reverse(finding.severity));
     if report.has_errors() {
@@ -112,6 +119,7 @@ pub(crate) async fn reverse(links: &Links, request: ReverseMirrorRequest) -> Res
         let remedy = "If `promote --deny-writes` of release 0.4 added it, use `highwater acl remove`.";
         report.add(Severity::Warning, "topic", topic, problem, remedy);
     }
+    schedules::end_pauses(links, &plan, &mut report).await?;
     reversal.finish(&losses, &mut report).await?;
     Ok(encode(report))
 }

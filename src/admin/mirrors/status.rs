@@ -145,8 +145,9 @@ fn describe_topic(
             Some(reported) => (*reported).clone(),
             None => MirrorPartition { partition: index, leader, ..MirrorPartition::default() },
         };
-        if let Some(fault) = stored.fault {
-            partition.problem = fault.to_string();
+        // The leader may know more about a fault.
+        if let Some(fault) = stored.fault.map(|it| it.to_string()).filter(|it| !partition.problem.starts_with(it)) {
+            partition.problem = fault;
         }
         if let Some(seal) = stored.seal.filter(|_| stored.is_writable) {
             (partition.end, partition.lag) = (Some(seal.end.0), None);

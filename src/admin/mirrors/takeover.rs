@@ -161,15 +161,14 @@ pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Res
     if !link.settings.groups.is_empty() {
         let repeats = "groups go on from older offsets, so even an exactly-once job may repeat work and write results \
                        twice; a job without transactions may lack results that were not copied";
-        let expired = "offsets that the link could not renew for offsets.retention.minutes have expired, and their \
-                       groups may skip records; after so long a pause or outage, check `highwater group describe`";
-        warnings.extend([repeats, expired].map(String::from));
+        warnings.push(repeats.into());
         if unpromoted(&image, &link.name, &[]).is_ok_and(|left| !left.is_empty()) {
             let others = "offsets in the link's other topics are still copied; fail over a job's input with its output";
             warnings.push(others.into());
         }
     }
     warnings.extend(consequences(&image, &link, &names));
+    warnings.extend(schedules::running_at_source(&image, &names));
     if schemas::copy_until(&links, &link, Round::Quick, Instant::now()).await.is_err() {
         let missing = "the source's newest schemas may be missing, so some records may not be decodable; \
                        `highwater schema import` adds them once the source responds";
@@ -181,7 +180,7 @@ pub(crate) async fn fail_over(links: Links, request: ChangeMirrorRequest) -> Res
 
 /// Returns warnings about things that clients will meet in the topics that this cluster has taken over.
 fn consequences(image: &Image, link: &Link, topics: &[String]) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = schedules::paused_here(image, topics);
     if link.settings.groups.is_empty() {
         warnings.push("the link copies no group offsets, so groups begin at their auto.offset.reset".into());
     }

@@ -60,7 +60,8 @@ pub(crate) enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Make a former source the mirror of the cluster that took over; run this against the former source
+    /// Make a former source the mirror of the cluster that took over; run this against the former source. Also lets
+    /// a mirror go on whose source was truncated
     Reverse {
         #[command(flatten)]
         target: Target,

@@ -33,6 +33,15 @@ impl Image {
         if common_end < position.offset { Continuity::PartsAt(common_end) } else { Continuity::Same }
     }
 
+    /// Returns the end of the records below `position` that are still the same. `None` if that is not known.
+    pub fn intact_end(&self, position: Position) -> Option<Offset> {
+        match self.continuity(position) {
+            Continuity::Same => Some(position.offset),
+            Continuity::PartsAt(offset) => Some(offset),
+            Continuity::Undecided | Continuity::OtherTopic => None,
+        }
+    }
+
     /// Returns the forks of a partition, the oldest first.
     ///
     /// Below level 6 these are the last four recoveries and the last unclean election, which stays open until that level.

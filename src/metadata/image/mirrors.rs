@@ -139,7 +139,7 @@ pub struct MirrorPartition {
     pub fault: Option<Fault>,
     /// A log that ends at or below this offset may skip records that the source has deleted.
     pub may_skip_from: Option<Offset>,
-    /// Set where a former source has become the mirror.
+    /// Set where a former source has become the mirror, or a mirror was cut to follow its source.
     pub reversal: Option<Reversal>,
 }
 
@@ -168,14 +168,11 @@ pub struct Reversal {
 pub enum Fault {
     #[error(
         "the source was truncated: it no longer has the records that were copied below offset {end}; fail over to keep \
-         them, or delete the topic here to copy it again"
+         them, or use `highwater mirror reverse` to cut them off and copy on"
     )]
     Diverged { end: Offset },
-    #[error(
-        "the source deleted offsets {end} to {} before they were copied; resume to go on without them, which deletes \
-         the older records here too, or fail over to keep those",
-        .source_start.0 - 1
-    )]
+    /// The two offsets are equal if a source without topic ids has none of the copied records any more.
+    #[error("{}", overtaken(*.end, *.source_start))]
     Overtaken { end: Offset, source_start: Offset },
     #[error(
         "the source has records of a format before Kafka 0.11 at offset {at}; delete them at the source with \
@@ -188,6 +185,17 @@ pub enum Fault {
         .end.0 - 1
     )]
     UncopiedTail { common_end: Offset, end: Offset },
+}
+
+fn overtaken(end: Offset, source_start: Offset) -> String {
+    let finding = match end < source_start {
+        true => format!("deleted offsets {end} to {} before they were copied", source_start.0 - 1),
+        false => format!("has no topic ids and no records below offset {end}, as if its topic had been recreated"),
+    };
+    format!(
+        "the source {finding}; resume to go on without them, which deletes the older records here too, or fail over to \
+         keep those"
+    )
 }
 
 impl Mirrors {
@@ -231,6 +239,16 @@ impl MirrorTopic {
     /// Whether the link fetches this topic's records.
     pub fn is_copying(&self) -> bool {
         matches!(self.state, MirrorState::Mirroring | MirrorState::Promoting)
+    }
+
+    /// Whether the source's topic had no id, and no partition has found it to be another topic since.
+    pub fn may_gain_source_id(&self) -> bool {
+        self.source_topic_id.0.is_nil() && self.partitions.iter().all(|partition| partition.fault.is_none())
+    }
+
+    /// Returns the source's leader epoch from which the floor was derived.
+    pub fn first_source_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.epoch_floor.0 - EPOCH_DISTANCE)
     }
 
     /// Whether the floor must rise, because the source's leader epoch is about to pass it.

@@ -1,6 +1,7 @@
 //! The copy of one partition, for as long as this broker leads it in one epoch.
 
 use super::context::CopyContext;
+use super::gate::ScheduleGate;
 use super::keys::schedule::KeySchedule;
 use super::meter::Meter;
 use crate::progress::PartitionProgress;
@@ -28,6 +29,7 @@ pub(crate) struct PartitionCopy {
     /// Never held while somebody waits for the disk.
     pub(super) meter: Mutex<Meter>,
     pub(crate) keys: Mutex<KeySchedule>,
+    pub(crate) gate: Mutex<ScheduleGate>,
     led_since: Instant,
 }
 
@@ -37,6 +39,8 @@ pub(super) struct Cursor {
     pub phase: Phase,
     /// The source's leader epoch in which `phase` holds.
     pub source_epoch: LeaderEpoch,
+    /// The last leader epoch in which the source was found to continue this log. Zero until then.
+    pub compared_epoch: LeaderEpoch,
     /// The source's epoch of the last copied batch. A new leader does not know it.
     pub last_source_epoch: Option<LeaderEpoch>,
     /// Since when the source's log has been shorter than this one.
@@ -88,8 +92,8 @@ impl Phase {
 
 impl PartitionCopy {
     pub(super) fn new(id: TopicPartition, topic: Arc<str>, epoch: LeaderEpoch) -> PartitionCopy {
-        let (cursor, meter, keys) = Default::default();
-        PartitionCopy { id, topic, epoch, cursor, meter, keys, led_since: clock::now() }
+        let (cursor, meter, keys, gate) = Default::default();
+        PartitionCopy { id, topic, epoch, cursor, meter, keys, gate, led_since: clock::now() }
     }
 
     /// Returns the replica, once it leads in this copy's epoch.
@@ -100,9 +104,18 @@ impl PartitionCopy {
     }
 
     /// Whether the image lets the link fetch this partition.
-    pub(super) fn is_active(&self, image: &Image) -> bool {
+    pub(crate) fn is_active(&self, image: &Image) -> bool {
         image.mirrors.topics.get(&self.id.topic).is_some_and(|topic| topic.is_copying())
             && image.mirrors.partition(self.id).is_some_and(|partition| partition.fault.is_none())
+    }
+
+    /// Keeps the lag true while the gate holds the fetches.
+    pub(crate) fn note_held_end(&self, source_end: Offset) {
+        let is_held = self.gate.lock().holds_fetches;
+        let mut meter = self.meter.lock();
+        if is_held && meter.source_end <= Some(source_end) {
+            meter.note_source_end(source_end, clock::wall_ms());
+        }
     }
 
     pub(super) fn note_error(&self, error: &dyn Display) {
@@ -123,6 +136,7 @@ impl PartitionCopy {
         let (topic, mirrored) = (image.mirrors.topics.get(&self.id.topic)?, image.mirrors.partition(self.id)?);
         let (link, (_, status)) = (topic.link.clone()?, self.leader(context)?);
         let key_problem = self.keys.lock().problem().filter(|_| !topic.needs_new_copy);
+        let gate_problem = self.gate.lock().problem(clock::now());
         let (meter, now_ms) = (self.meter.lock(), clock::wall_ms());
         let beyond = |offset: Offset| meter.source_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
         let (bytes_per_second, records_per_second) = meter.rates(now_ms);
@@ -149,12 +163,15 @@ impl PartitionCopy {
             (progress.lag_records, progress.lag_ms) = (Some(0), Some(0));
             progress.later_writes = mirrored.seal.and_then(|seal| beyond(seal.end)).unwrap_or(0);
         } else if self.is_active(image) {
-            progress.error = meter.error().map(str::to_string).or(key_problem);
+            progress.error = meter.error().map(str::to_string).or(key_problem).or(gate_problem);
             // The lag is not known to be zero before the two logs were compared.
             progress.lag_records = progress.lag_records.filter(|lag| *lag > 0 || meter.is_compared);
         } else if let Some(Fault::Diverged { .. } | Fault::UncopiedTail { .. }) = mirrored.fault {
             // Equal offsets name different records, so the ends say nothing about the lag.
             (progress.lag_records, progress.lag_ms) = (None, None);
+            if let Some((_, at)) = meter.parts_at.filter(|(attempt, _)| *attempt == mirrored.attempt) {
+                progress.error = progress.error.map(|fault| format!("{fault}. The two histories part at offset {at}"));
+            }
         }
         Some(progress)
     }

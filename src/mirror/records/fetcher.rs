@@ -54,7 +54,8 @@ pub(crate) struct Assigned {
 
 impl PartialEq for Assigned {
     fn eq(&self, other: &Assigned) -> bool {
-        Arc::ptr_eq(&self.copy, &other.copy) && self.source_epoch == other.source_epoch
+        Arc::ptr_eq(&self.copy, &other.copy)
+            && (self.source_epoch, self.source_topic_id) == (other.source_epoch, other.source_topic_id)
     }
 }
 
@@ -362,7 +363,9 @@ impl Fetcher {
         let Some(Assigned { copy, source_topic_id, leader, source_epoch }) = self.assigned.get(&id) else { return };
         let is_ahead = || self.context.local_partitions.get(id).is_some_and(|it| it.is_ahead_of_replicas());
         let pause = match step {
-            Step::Fetch { offset, last_epoch, after } if after.is_zero() && !is_ahead() => {
+            Step::Fetch { offset, last_epoch, after }
+                if after.is_zero() && !is_ahead() && !copy.gate.lock().holds_fetches =>
+            {
                 let (source_topic_id, source_epoch) = (*source_topic_id, *source_epoch);
                 // A follower that is behind would report a divergence.
                 let last_epoch = last_epoch.filter(|_| *leader == self.broker);

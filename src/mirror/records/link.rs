@@ -3,6 +3,7 @@
 use super::context::CopyContext;
 use super::copy::PartitionCopy;
 use super::fetcher::{Assigned, Assignment, Fetcher};
+use crate::common_end::find_common_end;
 use crate::source::client::Source;
 use crate::source::error::SourceError;
 use crate::source::metadata::SourceMetadata;
@@ -10,7 +11,8 @@ use crate::source::offsets::OffsetQuery;
 use highwater_config::mirror::FETCHERS;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{MirrorState, StopReason, epoch_floor_above};
+use highwater_metadata::image::mirrors::{Fault, MirrorState, StopReason, epoch_floor_above};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::mirror_change::{LeaderReport, MirrorChange};
 use highwater_platform::clock;
 use highwater_wire::error_code::ErrorCode;
@@ -141,6 +143,14 @@ impl Dispatcher {
                 changed.insert(copy.id.topic, reason);
                 continue;
             }
+            if copy.id.partition == 0
+                && topic.may_gain_source_id()
+                && image.allows(Feature::MirrorRejoin)
+                && let Some(theirs) = metadata.topics.get(&*copy.topic).filter(|theirs| !theirs.id.0.is_nil())
+                && copy.meter.lock().confirms_id(theirs.id, clock::wall_ms())
+            {
+                changes.push(MirrorChange::NoteSourceId { topic: copy.id.topic, source_topic_id: theirs.id });
+            }
             match metadata.leader(&copy.topic, copy.id.partition) {
                 Ok((leader, source_epoch)) => {
                     if topic.is_near_floor(source_epoch) && epoch_floor_above(source_epoch).is_some() {
@@ -220,6 +230,24 @@ async fn read_idle_ends(context: &CopyContext, source: &Source, shares: &watch::
                 note_idle_end(&image, &metadata, copy, end);
             }
         }
+        let began = clock::now();
+        for copy in &idle {
+            if clock::now() < began + ENDS_INTERVAL {
+                find_parting(context, &image, (source, &metadata), copy).await;
+            }
+        }
+    }
+}
+
+/// Finds out once where a truncated source parts from the copy, for the operator who must decide about it.
+async fn find_parting(context: &CopyContext, image: &Image, source: (&Source, &SourceMetadata), copy: &PartitionCopy) {
+    let known = copy.meter.lock().parts_at.map(|(attempt, _)| attempt);
+    let diverged = image.mirrors.partition(copy.id).filter(|it| matches!(it.fault, Some(Fault::Diverged { .. })));
+    if let Some(attempt) = diverged.map(|it| it.attempt).filter(|attempt| known != Some(*attempt))
+        && let Some((partition, _)) = copy.leader(context)
+        && let Ok(found) = find_common_end(image, source, partition, None).await
+    {
+        copy.meter.lock().parts_at = Some((attempt, found.offset));
     }
 }
 

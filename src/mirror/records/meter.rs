@@ -2,7 +2,7 @@
 //!
 //! All times come from this broker's clock. The timestamps of records are the users' data, and may lie anywhere.
 
-use highwater_ids::{BrokerId, LeaderEpoch, Offset};
+use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -39,6 +39,10 @@ pub(crate) struct Meter {
     /// This leader has begun the copy, which was never complete before.
     pub is_first_leader: bool,
     pub read_replica: Option<ReadReplica>,
+    /// The image's `attempt` in which the copy has stopped, and the offset from which the source has other records.
+    pub parts_at: Option<(u32, Offset)>,
+    /// The id that the source's topic has gained, and when it was first seen.
+    gained_id: Option<(TopicId, i64)>,
     pub bytes: u64,
     pub records: u64,
     /// The last error, and its time.
@@ -61,6 +65,13 @@ impl Meter {
         let holds =
             |it: &ReadReplica| it.source_epoch == source_epoch && now_ms.abs_diff(it.since_ms) < READ_REPLICA_MS;
         self.read_replica.filter(holds).map_or(leader, |replica| replica.broker)
+    }
+
+    /// Whether the copy has gone on for a while since the source's topic showed this id. So it is no recreated topic's.
+    pub(crate) fn confirms_id(&mut self, id: TopicId, now_ms: i64) -> bool {
+        self.gained_id.take_if(|(known, _)| *known != id);
+        let (_, seen_ms) = *self.gained_id.get_or_insert((id, now_ms));
+        self.is_compared && self.session.is_some() && self.contact_ms() > seen_ms + CURRENT_MS
     }
 
     pub(crate) fn join(&mut self, session: &Contact) {

@@ -62,6 +62,7 @@ impl PartitionCopy {
         offsets: Range<Offset>,
         is_confirmed: bool,
     ) -> Step {
+        self.gate.lock().holds_fetches = false;
         self.receive(context, |receiver| {
             // Within one epoch the comparison is enough, and the last epoch may be what the source has refused.
             if receiver.cursor.source_epoch == source_epoch {
@@ -99,7 +100,11 @@ impl PartitionCopy {
         let (cursor, partition, now_ms) = (&mut *cursor, &*partition, clock::wall_ms());
         let outcome =
             work(&mut Receiver { copy: self, context, image: &image, cursor: &mut *cursor, partition, status, now_ms });
-        self.meter.lock().is_compared = matches!(cursor.phase, Phase::Copying { .. });
+        let is_compared = matches!(cursor.phase, Phase::Copying { .. });
+        self.meter.lock().is_compared = is_compared;
+        if is_compared {
+            cursor.compared_epoch = cursor.source_epoch;
+        }
         outcome.inspect_err(|error| self.note_error(error)).unwrap_or(Step::Locate(ERROR_PAUSE))
     }
 }
@@ -132,6 +137,12 @@ impl Receiver<'_> {
             return Ok(if is_confirmed { self.fail(Fault::Diverged { end: tail.end }) } else { Step::Confirm });
         }
         self.cursor.shorter_since = None;
+        // Without an id, only a common batch tells retention from a recreated topic.
+        let has_id =
+            self.image.mirrors.topics.get(&self.copy.id.topic).is_some_and(|it| !it.source_topic_id.0.is_nil());
+        if !has_id && start == tail.end && self.status.log_start < tail.end && !self.may_give_up_records() {
+            return Ok(self.fail(Fault::Overtaken { end: tail.end, source_start: start }));
+        }
         self.cursor.phase = match tail.last_batch {
             _ if start > tail.end => Phase::Skipping { from: start },
             Some(ours) if start < tail.end => Phase::Comparing { from: ours.base_offset.max(start), ours },
@@ -194,6 +205,13 @@ impl Receiver<'_> {
         }
         match self.cursor.phase {
             Phase::Comparing { ours, .. } if !batches::continues(&ours, &first) => return Ok(self.fail(diverged)),
+            // Compaction has removed the proof. A source that has lost our last records has other keys.
+            Phase::Comparing { ours, .. } if first.base_offset >= ours.end_offset() && self.is_compacted() => {
+                let mut keys = self.copy.keys.lock();
+                if !keys.is_in_doubt() {
+                    keys.doubt(ours.end_offset(), clock::now() + INHERITED_DOUBT_PAUSE);
+                }
+            }
             // The source's log may start inside a batch, and a log holds only whole ones.
             Phase::Skipping { from } => {
                 if let Some(step) = self.skip(from.min(first.base_offset))? {
@@ -226,6 +244,13 @@ impl Receiver<'_> {
         if self.is_sealed() {
             self.context.findings.notify_one();
             return Ok(self.fetch(SHORT_PAUSE));
+        }
+        let fresh = match self.is_schedule() {
+            true => self.copy.gate.lock().admit(self.cursor.source_epoch, fresh, clock::now()),
+            false => fresh,
+        };
+        if fresh.is_empty() {
+            return Ok(self.fetch(Duration::ZERO));
         }
         if self.status.log_start == before {
             self.cursor.first_append_ms = self.now_ms;
@@ -264,6 +289,13 @@ impl Receiver<'_> {
         if self.is_sealed() {
             return Ok(Some(Step::Locate(SHORT_PAUSE)));
         }
+        // The skip deletes the records below `end`, which may be pending here.
+        if self.is_schedule()
+            && self.status.log_start < end
+            && self.copy.gate.lock().admit_start(self.cursor.source_epoch, end, clock::now()) < end
+        {
+            return Ok(Some(Step::Locate(ERROR_PAUSE)));
+        }
         if end > Offset::ZERO {
             let (topic, partition) = (&*self.copy.topic, self.copy.id.partition);
             logging::warn!(topic, partition, from = %end, to = %start, "a mirror skips records that its source has deleted");
@@ -276,13 +308,19 @@ impl Receiver<'_> {
 
     /// Whether the copy may go on without the records below `start`, which the source has deleted.
     fn may_skip(&self, start: Offset) -> bool {
-        let may_skip_from = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from);
         // A link that was created a little later would not have had these records either.
-        let are_older_than_link = self.cursor.backlog.as_ref().is_some_and(|backlog| start <= backlog.end);
+        self.cursor.backlog.as_ref().is_some_and(|backlog| start <= backlog.end) || self.may_give_up_records()
+    }
+
+    /// Whether an operator has agreed to go on without the records that the source has deleted, or need not agree.
+    fn may_give_up_records(&self) -> bool {
+        let may_skip_from = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from);
         // Kafka Streams and schedules delete the records of these topics as soon as they have passed them on.
-        let topic = &self.copy.topic;
-        let are_consumed = topic.ends_with("-repartition") || self.image.schedule_target(topic).is_some();
-        may_skip_from >= Some(self.status.log_end) || are_older_than_link || are_consumed
+        may_skip_from >= Some(self.status.log_end) || self.copy.topic.ends_with("-repartition") || self.is_schedule()
+    }
+
+    fn is_schedule(&self) -> bool {
+        self.image.schedule_target(&self.copy.topic).is_some()
     }
 
     /// Whether the source may have removed a tombstone for a value that this log holds. It keeps a tombstone for

@@ -4,8 +4,10 @@
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
 use highwater_ids::Offset;
+use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{MirrorState, Seal};
 use highwater_metadata::mirror_change::{LeaderReport, MirrorChange};
+use highwater_platform::clock;
 use highwater_replica::partition::Partition;
 use highwater_replica::status::PartitionStatus;
 
@@ -21,14 +23,14 @@ impl PartitionCopy {
         let (partition, status) = self.leader(context)?;
         let view = image.partition(self.id).filter(|view| view.leader_epoch == self.epoch)?;
         if mirrored.is_writable {
-            cursor.has_aborted = abort_below(&partition, mirrored.seal.map_or(Offset::ZERO, |seal| seal.end));
+            cursor.has_aborted = partition.mirrored_end().is_some_and(|end| abort_below(&partition, end));
             return None;
         }
         cursor.follow_attempt(&image, self.id);
         if cursor.finding == Some(LeaderReport::MissedTombstones) && topic.needs_new_copy {
             cursor.finding = None;
         }
-        self.follow_start(&cursor, &partition, &status);
+        self.follow_start(&image, &cursor, &partition, &status);
         if !topic.is_copying() {
             cursor.backlog = cursor.backlog.take().map(|backlog| backlog.start..backlog.start);
             if mirrored.fault.is_none() {
@@ -70,12 +72,15 @@ impl PartitionCopy {
 
     fn seal_here(&self, cursor: &Cursor, status: &PartitionStatus) -> Seal {
         let source_end = self.meter.lock().source_end;
-        Seal { end: status.log_end, leader_epoch: self.epoch, source_epoch: cursor.source_epoch, source_end }
+        Seal { end: status.log_end, leader_epoch: self.epoch, source_epoch: cursor.compared_epoch, source_end }
     }
 
     /// Deletes the records that the source has deleted. A copy that has stopped keeps all it has, for a failover.
-    fn follow_start(&self, cursor: &Cursor, partition: &Partition, status: &PartitionStatus) {
-        let start = self.meter.lock().source_start.min(status.high_watermark);
+    fn follow_start(&self, image: &Image, cursor: &Cursor, partition: &Partition, status: &PartitionStatus) {
+        let mut start = self.meter.lock().source_start.min(status.high_watermark);
+        if start > status.log_start && image.schedule_target(&self.topic).is_some() {
+            start = self.gate.lock().admit_start(cursor.source_epoch, start, clock::now());
+        }
         if start > status.log_start
             && matches!(cursor.phase, Phase::Copying { .. })
             && let Err(error) = partition.delete_records(start)

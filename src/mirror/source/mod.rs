@@ -4,7 +4,7 @@
 //! client: Source ─→ connection: TLS, versions, login, cluster id ─→ client::connection ─→ wire::guard
 //!   ├─ metadata: brokers, topics and leaders      └─ credentials: a file on this node
 //!   ├─ leaders: whether those leaders are deposed
-//!   ├─ producers: which partitions have transactions
+//!   ├─ producers: which partitions have transactions or dead letters
 //!   └─ offsets: ListOffsets, and single fetches
 //! ```
 

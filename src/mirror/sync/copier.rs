@@ -5,6 +5,7 @@ use super::error::SyncError;
 use super::groups::GroupProgress;
 use super::offsets::OffsetCopier;
 use super::pace::{Pace, SourcePace};
+use super::schedules::HeldSchedules;
 use super::schemas::{self, Round, SchemaReader};
 use super::selection::Selection;
 use super::topics::MetadataCopy;
@@ -25,6 +26,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
 const OFFSETS_INTERVAL: Duration = Duration::from_secs(1);
+const SCHEDULES_INTERVAL: Duration = Duration::from_millis(100);
 const TOPICS_INTERVAL: Duration = Duration::from_secs(2);
 /// Configs and ACLs are compared in one of this many rounds of topics.
 const ROUNDS_PER_FULL_ROUND: u64 = 2;
@@ -172,6 +174,7 @@ impl Copier {
                         tokio::join!(
                             copier.follow_topics(&name),
                             copier.follow_offsets(&name),
+                            copier.follow_schedules(&name),
                             copier.follow_schemas(&name)
                         )
                     })
@@ -247,6 +250,26 @@ impl Copier {
             };
             self.note(name, "offsets", Vec::from_iter(failure.map(|error| format!("group offsets: {error}"))));
             sleep(pause(OFFSETS_INTERVAL, clock::now() - began)).await;
+        }
+    }
+
+    async fn follow_schedules(&self, name: &str) {
+        let mut held = HeldSchedules::default();
+        loop {
+            let (image, mut waiting, mut interval) = (self.context.quorum.image(), Vec::new(), TICK);
+            for copy in self.engine.copies.load().iter().filter(|copy| copy.gate.lock().is_used()) {
+                let link = image.mirrors.topics.get(&copy.id.topic).and_then(|topic| topic.link.as_deref());
+                if link == Some(name) && copy.is_active(&image) {
+                    interval = SCHEDULES_INTERVAL;
+                    waiting.extend(copy.gate.lock().is_waiting().then(|| copy.clone()));
+                }
+            }
+            if let Some(link) = image.mirrors.links.get(name).filter(|_| !waiting.is_empty())
+                && let Ok(selection) = selection(link)
+            {
+                held.advance(&self.context, &self.engine.source(link), (link, &selection), &waiting).await;
+            }
+            sleep(interval).await;
         }
     }
 

@@ -5,7 +5,7 @@
 //! and the markers of their transactions. A failover then aborts no result of an input that the group would skip.
 //!
 //! Nobody knows a group's output topics, so the offsets wait for all topics of the link. A partition that stays behind
-//! holds them only if it has transactional producers.
+//! holds them only if it has transactional producers, or dead letters, which are the results of share groups.
 
 use super::context::SyncContext;
 use super::error::SyncError;
@@ -26,7 +26,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(1_500);
 
 /// Sorted offsets by group.
 pub(crate) type OffsetsByGroup = BTreeMap<String, Vec<GroupOffset>>;
-type PartitionName = (String, i32);
+pub(super) type PartitionName = (String, i32);
 
 /// Bound: two sets of offsets for each group that this broker coordinates, and the partitions of the link.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ pub(crate) struct HeldOffsets {
     pub released: OffsetsByGroup,
     waiting: Option<WaitingOffsets>,
     /// Remembered, because the source forgets a producer after a day without writes.
-    transactional: BTreeSet<PartitionName>,
+    with_results: BTreeSet<PartitionName>,
 }
 
 #[derive(Debug)]
@@ -55,10 +55,10 @@ struct AwaitedEnd {
 
 /// The ends of one partition, read in the order of the fields. `None` is unknown.
 #[derive(Clone, Copy, Debug)]
-struct PartitionEnds {
+pub(super) struct PartitionEnds {
     source_stable: Option<Offset>,
-    source: Option<Offset>,
-    here: Option<Offset>,
+    pub source: Option<Offset>,
+    pub here: Option<Offset>,
 }
 
 impl HeldOffsets {
@@ -77,16 +77,16 @@ impl HeldOffsets {
         let metadata = source.metadata(None).await?;
         let outputs = possible_outputs(&context.quorum.image(), link, selection, &metadata);
         let ends = read_ends(context, source, &metadata, outputs).await;
-        self.transactional.retain(|partition| ends.contains_key(partition));
+        self.with_results.retain(|partition| ends.contains_key(partition));
 
         if let Some(waiting) = &mut self.waiting {
             waiting.note(&ends);
             if waiting.ask_producers_at <= clock::now() {
-                let unknown = waiting.partitions.keys().filter(|partition| !self.transactional.contains(*partition));
+                let unknown = waiting.partitions.keys().filter(|partition| !self.with_results.contains(*partition));
                 let unknown = Vec::from_iter(unknown.cloned());
-                for (partition, has_transactions) in source.have_transactions(&metadata, &unknown).await {
-                    if has_transactions {
-                        self.transactional.insert(partition);
+                for (partition, has_results) in source.have_results(&metadata, &unknown).await {
+                    if has_results {
+                        self.with_results.insert(partition);
                     } else {
                         waiting.partitions.remove(&partition);
                     }
@@ -173,7 +173,7 @@ fn possible_outputs(
     counts.into_iter().flat_map(|(name, count)| (0..).take(count).map(move |number| (name.clone(), number))).collect()
 }
 
-async fn read_ends(
+pub(super) async fn read_ends(
     context: &SyncContext,
     source: &Source,
     metadata: &SourceMetadata,

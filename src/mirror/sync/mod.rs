@@ -5,6 +5,7 @@
 //! copier ─┬→ on one broker ───→ topics ─┬→ configs ───────────→ intents ─→ controller
 //!         │                             └→ acls ─→ acl_changes ─↗
 //!         ├→ on that broker ──→ schemas ─→ the crate registry
+//!         ├→ on leaders ──────→ schedules: are their deliveries here?
 //!         └→ on every broker ─→ offsets ─┬→ source_groups: the source's coordinators
 //!                                        ├→ held_offsets: are the results of the groups' jobs here?
 //!                                        └→ group_plan ─→ groups: this broker's coordinator
@@ -27,6 +28,7 @@ pub mod groups;
 mod held_offsets;
 mod offsets;
 mod pace;
+mod schedules;
 pub mod schemas;
 pub mod selection;
 pub mod source_groups;

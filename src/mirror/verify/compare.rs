@@ -74,6 +74,39 @@ pub fn compare(theirs: &[u8], ours: &[u8], range: Range<Offset>, is_compacted: b
     (tally, reached)
 }
 
+/// The evidence that a stretch of two logs gives about their histories.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Agreement {
+    /// The end of the last batch before `difference` that both logs have.
+    pub equal_end: Option<Offset>,
+    pub difference: Option<Offset>,
+    /// The offset up to which both were read.
+    pub reached: Offset,
+}
+
+/// Compares the batches in `range` that overlap. A batch in a gap of the other log is no evidence, whatever the topic's
+/// cleanup policy is now.
+pub(crate) fn agreement(theirs: &[u8], ours: &[u8], range: Range<Offset>) -> Result<Agreement, RecordError> {
+    let (theirs, ours) = (whole_batches(theirs, range.start)?, whole_batches(ours, range.start)?);
+    let reach = |side: &BTreeMap<Offset, Batch<'_>>| side.values().next_back().map(|(header, _)| header.end_offset());
+    let reached = reach(&theirs).ok_or(RecordError::Empty)?.min(reach(&ours).unwrap_or(range.end));
+    let mut found = Agreement { equal_end: None, difference: None, reached };
+    for own in ours.range(..range.end).map(|(_, own)| own).filter(|(header, _)| !header.is_empty()) {
+        let (base, end, mut tally) = (own.0.base_offset, own.0.end_offset(), Tally::default());
+        let earlier = theirs.range(..end).rev().map(|(_, other)| other);
+        let mut overlapping = earlier.take_while(|(header, _)| header.end_offset() > base);
+        let Some(other) = overlapping.find(|(header, _)| !header.is_empty()) else { continue };
+        if other.0.base_offset != base || compare_batch(other, own, true, &mut tally).is_err() {
+            found.difference = Some(base.min(other.0.base_offset));
+            break;
+        }
+        if tally.records > 0 || own.0.is_control() {
+            found.equal_end = Some(end);
+        }
+    }
+    Ok(found)
+}
+
 /// Returns the batches that end behind `start`, by their base offsets. A response may end within a batch.
 fn whole_batches(bytes: &[u8], start: Offset) -> Result<BTreeMap<Offset, Batch<'_>>, RecordError> {
     let mut found = BTreeMap::new();
@@ -173,6 +206,20 @@ mod tests {
     fn outcome(theirs: &[Vec<u8>], ours: &[Vec<u8>], is_compacted: bool) -> (u64, u64, Option<i64>, i64) {
         let (tally, reached) = compare(&theirs.concat(), &ours.concat(), Offset(0)..Offset(9), is_compacted);
         (tally.records, tally.compacted_records, tally.difference.map(|(offset, _)| offset.0), reached.0)
+    }
+
+    #[test]
+    fn only_overlapping_records_tell_where_two_logs_part() {
+        let source = [batch(0, 1, "abc"), batch(3, 1, "de "), batch(9, 1, "jkl")].concat();
+        let evidence = |second: Vec<u8>| {
+            let found = agreement(&source, &[batch(0, 7, "a c"), second].concat(), Offset(0)..Offset(12)).unwrap();
+            (found.equal_end.map(|end| end.0), found.difference.map(|at| at.0))
+        };
+        assert_eq!(evidence(batch(3, 7, "def")), (Some(6), None));
+        assert_eq!(evidence(batch(3, 7, "dXf")), (Some(3), Some(3)));
+        assert_eq!(evidence(batch(4, 7, "efg")), (Some(3), Some(3)));
+        assert_eq!(evidence(batch(3, 7, "  X")), (Some(3), None));
+        assert_eq!(evidence(batch(6, 7, "XYZ")), (Some(3), None));
     }
 
     #[test]

@@ -100,6 +100,12 @@ impl Partition {
         Some(state.mirror.as_ref()?.uncopied_tail(state.log.as_ref()?)?.common_end)
     }
 
+    /// Returns the offset from which the records are this cluster's own. `None` unless a former mirror takes writes.
+    pub fn mirrored_end(&self) -> Option<Offset> {
+        let state = self.state.lock();
+        state.mirror.as_ref()?.mirrored_end(state.log.as_ref()?)
+    }
+
     /// Whether this node leads, and any next leader would have the same end. The high watermark of an empty log does
     /// not tell that, because a skip raises it without the followers.
     pub fn is_mirror_replicated(&self) -> bool {

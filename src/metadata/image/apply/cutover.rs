@@ -183,6 +183,26 @@ impl Change<'_> {
         Ok(())
     }
 
+    pub(super) fn rejoin(&mut self, id: TopicPartition, attempt: u32, common_end: Offset) -> Result<(), MetadataError> {
+        let epoch = self.image.partition(id).ok_or(MetadataError::UnknownPartition)?.leader_epoch.next();
+        let is_mirror = self.image.mirrors.topics.get(&id.topic).is_some_and(|topic| is_before_cutover(&topic.state));
+        let is_cut = |reversal: Reversal| reversal.cuts_tail && reversal.common_end == common_end;
+        match self.image.mirrors.partition(id).filter(|_| is_mirror && common_end.0 >= 0) {
+            Some(partition) if partition.has_parted() && partition.attempt == attempt => {}
+            Some(partition) if partition.fault.is_none() && partition.reversal.is_some_and(is_cut) => return Ok(()),
+            _ => return refused(format!("another command has changed {}-{}", self.name_of(id.topic), id.partition)),
+        }
+        self.check_untiered(std::iter::once((id, common_end)))?;
+        self.edit_partition(id, |partition| {
+            partition.unseal();
+            partition.reversal = Some(Reversal { common_end, epoch, cuts_tail: true });
+            (partition.fault, partition.may_skip_from) = (None, Some(common_end));
+        });
+        self.begin_epoch(id, epoch, true);
+        self.image.note_fork(id, epoch, Some(common_end));
+        Ok(())
+    }
+
     /// Refuses to reverse partitions whose records behind the common end are in the bucket, where they cannot be cut off.
     fn check_untiered(
         &self,

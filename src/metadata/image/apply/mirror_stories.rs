@@ -127,6 +127,20 @@ fn a_failover_opens_each_partition_as_its_leader_reports() {
 }
 
 #[test]
+fn only_a_partition_that_is_still_stopped_rejoins_its_source() {
+    let mut w = World::with_mirror();
+    let partition = TopicPartition::new(topic(), 1);
+    let rejoin = |attempt| MirrorChange::Rejoin { partition, attempt, common_end: Offset(2) };
+    assert!(w.changes(rejoin(0)).is_err());
+    w.changes(w.report(1, LeaderReport::Fault(Fault::Diverged { end: Offset(3) }))).unwrap();
+    assert!(w.changes(rejoin(1)).is_err());
+    let epoch = w.leader_epoch(topic(), 1).next();
+    assert_eq!((w.changes(rejoin(0)), w.changes(rejoin(0))), (Ok(()), Ok(())));
+    assert_eq!((w.leader_epoch(topic(), 1), w.mirror().partitions[1].fault), (epoch, None), "it is cut once");
+    assert_eq!(w.mirror().partitions[0].reversal, None);
+}
+
+#[test]
 fn only_consent_lets_the_replicas_of_a_reversed_topic_truncate() {
     let mut w = World::with_mirror();
     let own = World::partition_id();

@@ -65,6 +65,13 @@ impl Change<'_> {
                 self.note_report(*partition, *leader_epoch, *attempt, *report)
             }
             MirrorChange::MoveProducerIds { base, retires_earlier } => self.move_producer_ids(*base, *retires_earlier),
+            MirrorChange::Rejoin { partition, attempt, common_end } => self.rejoin(*partition, *attempt, *common_end),
+            MirrorChange::NoteSourceId { topic, source_topic_id } => {
+                if self.image.mirrors.topics.get(topic).is_some_and(|mirror| mirror.may_gain_source_id()) {
+                    self.edit_topic(*topic, |mirror| mirror.source_topic_id = *source_topic_id);
+                }
+                Ok(())
+            }
         }
     }
 

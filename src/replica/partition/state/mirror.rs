@@ -13,8 +13,8 @@ pub(crate) struct MirrorRules {
     is_writable: bool,
     is_in_cutover: bool,
     epoch_floor: LeaderEpoch,
-    /// Set once the partition takes writes.
-    mirrored_end: Option<Offset>,
+    /// The leader epoch and the end of the seal. Set once the partition takes writes.
+    mirrored_end: Option<(LeaderEpoch, Offset)>,
     retired_producer_ids_end: i64,
     reversal: Option<Reversal>,
 }
@@ -27,7 +27,9 @@ impl MirrorRules {
             is_writable: partition.is_writable,
             is_in_cutover: false,
             epoch_floor: topic.epoch_floor,
-            mirrored_end: partition.is_writable.then(|| partition.seal.map_or(Offset::ZERO, |seal| seal.end)),
+            mirrored_end: partition.is_writable.then(|| {
+                partition.seal.map_or((LeaderEpoch::NONE, Offset::ZERO), |seal| (seal.leader_epoch, seal.end))
+            }),
             retired_producer_ids_end: image.mirrors.retired_producer_ids_end,
             reversal: partition.reversal,
         };
@@ -65,7 +67,13 @@ impl MirrorRules {
     pub(crate) fn end_of_source_epoch(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
         let is_own = || log.end_of_epoch(epoch).is_some_and(|(_, end)| log.epoch_at(Offset(end.0 - 1)) == Some(epoch));
         let is_of_source = epoch.0 >= 0 && epoch < self.epoch_floor && !is_own();
-        is_of_source.then_some(self.mirrored_end.unwrap_or(Offset(i64::MAX)))
+        is_of_source.then(|| self.mirrored_end(log).unwrap_or(Offset(i64::MAX)))
+    }
+
+    /// Returns the end of the mirrored records that the log still has. After a fork, its own records begin below the seal.
+    pub(crate) fn mirrored_end(&self, log: &PartitionLog) -> Option<Offset> {
+        let (epoch, sealed) = self.mirrored_end?;
+        Some(log.end_of_epoch(epoch).map_or(sealed, |(_, end)| end.min(sealed)))
     }
 
     /// Returns the reversal, if the log still ends with records that this cluster took behind the common end.

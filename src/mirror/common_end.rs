@@ -1,0 +1,197 @@
+//! Finds the offset at which a partition's history parts from the source's, by reading both logs.
+//!
+//! Seals and forks give a *presumed* end. It says where to read first, and it decides where retention or compaction has
+//! left nothing to compare. Batches that both logs still have overrule it, in both directions.
+
+use crate::memory;
+use crate::source::client::Source;
+use crate::source::error::SourceError;
+use crate::source::metadata::SourceMetadata;
+use crate::source::offsets::OffsetQuery;
+use crate::verify::compare::{Agreement, agreement};
+use crate::verify::{EMPTY_PAUSE, Verification, VerifyError, read};
+use bytes::Bytes;
+use highwater_ids::{Offset, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_platform::threads;
+use highwater_records::batch::BatchHeader;
+use highwater_replica::partition::Partition;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A probe compares more than this many offsets, because a producer may have sent one batch to both clusters.
+const PROBE_OFFSETS: i64 = 64;
+/// A source sends no records while it throttles, or while it reads its bucket.
+const EMPTY_READS_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CommonEnd {
+    /// The copy can go on here. No batch of either log spans this offset.
+    pub offset: Offset,
+    /// A batch was seen to be the same in both logs.
+    pub has_equal_batch: bool,
+}
+
+/// Runs on the leader of `partition`.
+pub async fn find_common_end(
+    image: &Image,
+    (source, metadata): (&Source, &SourceMetadata),
+    partition: Arc<Partition>,
+    presumed: Option<Offset>,
+) -> Result<CommonEnd, VerifyError> {
+    let (topic, TopicPartition { partition: index, .. }) = (partition.topic.clone(), partition.id);
+    let logs = Verification { source, metadata, topic: &topic, index, partition, is_compacted: true };
+    let ours = logs.readable()?;
+    let (start, end) = tokio::try_join!(logs.ask(OffsetQuery::Start), logs.ask(OffsetQuery::End))?;
+    if end < presumed.unwrap_or(ours.end) {
+        source.confirm_leader(metadata, &topic, index).await?;
+    }
+    let mut search = Search::new(ours.clone(), start..end, presumed);
+    while let Some(offsets) = search.next_probe() {
+        search.note(offsets.start, logs.probe(offsets).await?);
+    }
+    let mut offset = search.outcome();
+    // Records that this cluster has delivered or purged may still be pending in the other one.
+    if ours.start > start && image.schedule_target(&topic).is_some() {
+        offset = offset.min(start);
+    }
+    if search.equal_end != Some(offset) {
+        offset = logs.batch_border(offset, ours, start..end).await?;
+    }
+    Ok(CommonEnd { offset, has_equal_batch: search.equal_end.is_some() })
+}
+
+/// A bisection for the last batch that both logs have before their first difference.
+struct Search {
+    /// The offsets that may still hold that batch.
+    open: Range<Offset>,
+    next: Offset,
+    equal_end: Option<Offset>,
+    /// `None` once the logs contradict it.
+    presumed: Option<Offset>,
+    /// A copy from here on gets all of the source's records.
+    fallback: Offset,
+}
+
+impl Search {
+    fn new(ours: Range<Offset>, theirs: Range<Offset>, presumed: Option<Offset>) -> Search {
+        let open = ours.start.max(theirs.start)..ours.end.min(theirs.end);
+        let presumed = presumed.filter(|presumed| *presumed <= open.end);
+        let next = presumed.unwrap_or(open.end) + -PROBE_OFFSETS;
+        Search { open, next, equal_end: None, presumed, fallback: theirs.start.min(ours.end) }
+    }
+
+    fn next_probe(&self) -> Option<Range<Offset>> {
+        (!self.open.is_empty()).then(|| self.next.max(self.open.start)..self.open.end)
+    }
+
+    fn note(&mut self, from: Offset, found: Agreement) {
+        self.presumed = self.presumed.filter(|presumed| found.difference.is_none_or(|at| at >= *presumed));
+        self.equal_end = found.equal_end.or(self.equal_end);
+        match (found.equal_end, found.difference) {
+            (None, _) => self.open.end = from,
+            (Some(_), None) => self.open.start = found.reached,
+            (Some(_), Some(_)) => self.open.start = self.open.end,
+        }
+        self.next = self.open.start + (self.open.end - self.open.start) / 2;
+    }
+
+    fn outcome(&self) -> Offset {
+        self.equal_end.max(self.presumed).unwrap_or(self.fallback)
+    }
+}
+
+impl Verification<'_> {
+    /// Reads from the start of `offsets` until it has met a difference, or enough that is equal.
+    async fn probe(&self, offsets: Range<Offset>) -> Result<Agreement, VerifyError> {
+        let mut found = Agreement { equal_end: None, difference: None, reached: offsets.start };
+        let is_enough = |it: &Agreement| it.equal_end.is_some() && it.reached - offsets.start > PROBE_OFFSETS;
+        while found.reached < offsets.end && found.difference.is_none() && !is_enough(&found) {
+            let (memory, rest, partition) = (memory::for_probe(), found.reached..offsets.end, self.partition.clone());
+            let theirs = self.read_source(rest.start, memory.bytes() / 2).await?;
+            let more = blocking(move || {
+                let ours = read(&partition, rest.start, memory.bytes() / 2)?;
+                agreement(&theirs, &ours, rest).map_err(|error| SourceError::malformed(error).into())
+            });
+            let more = more.await?;
+            found = Agreement { equal_end: more.equal_end.or(found.equal_end), ..more };
+        }
+        Ok(found)
+    }
+
+    /// Lowers `offset` until it lies within no batch, because logs are cut and copied in whole batches.
+    async fn batch_border(
+        &self,
+        mut offset: Offset,
+        ours: Range<Offset>,
+        theirs: Range<Offset>,
+    ) -> Result<Offset, VerifyError> {
+        loop {
+            let (at, partition) = (offset, self.partition.clone());
+            let base = move |bytes: Bytes| BatchHeader::parse(&bytes).map_or(at, |it| it.base_offset.max(Offset::ZERO));
+            if theirs.contains(&at) {
+                offset = offset.min(base(self.read_source(at, 1).await?));
+            }
+            if ours.contains(&at) {
+                offset = offset.min(base(blocking(move || read(&partition, at, 1)).await?));
+            }
+            if offset == at {
+                return Ok(offset);
+            }
+        }
+    }
+
+    async fn read_source(&self, offset: Offset, max_bytes: usize) -> Result<Bytes, SourceError> {
+        for _ in 0..EMPTY_READS_MAX {
+            let bytes = self.source.read(self.metadata, self.topic, self.index, offset, max_bytes as i32).await?;
+            if !bytes.is_empty() {
+                return Ok(bytes);
+            }
+            tokio::time::sleep(EMPTY_PAUSE).await;
+        }
+        Err(SourceError::Unreachable(format!("it sends no records from offset {offset} on")))
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T, VerifyError> + Send + 'static,
+) -> Result<T, VerifyError> {
+    threads::spawn_blocking(job).await.map_err(|_| VerifyError::Local("the node is stopping".into()))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// Searches two logs of 1,000 single records that part at `parting`. One of them lacks the offsets `compacted`.
+    fn search(parting: i64, compacted: Range<i64>, presumed: Option<i64>) -> i64 {
+        let all = || Offset(0)..Offset(1_000);
+        let mut search = Search::new(all(), all(), presumed.map(Offset));
+        while let Some(Range { start, end }) = search.next_probe() {
+            let read = Vec::from_iter((start.0..end.0).filter(|at| !compacted.contains(at)).take(3));
+            let found = Agreement {
+                equal_end: read.iter().rfind(|at| **at < parting).map(|at| Offset(at + 1)),
+                difference: read.iter().copied().find(|at| *at >= parting).map(Offset),
+                reached: read.last().map_or(end, |at| Offset(at + 1)),
+            };
+            search.note(start, found);
+        }
+        search.outcome().0
+    }
+
+    proptest! {
+        #[test]
+        fn the_records_overrule_any_presumption(parting in 0..=1_000i64, presumed in prop::option::of(0..1_200i64)) {
+            prop_assert_eq!(search(parting, 0..0, presumed), parting);
+        }
+    }
+
+    #[test]
+    fn the_presumed_end_decides_only_where_nothing_can_be_compared() {
+        assert_eq!(search(500, 300..700, Some(500)), 500);
+        assert_eq!(search(500, 300..700, Some(800)), 300);
+        assert_eq!(search(500, 300..700, None), 300);
+        assert_eq!(search(500, 0..1_000, None), 0);
+    }
+}
