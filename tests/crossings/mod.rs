@@ -2,5 +2,6 @@
 
 mod doors;
 mod forming;
+mod links;
 mod replicas;
 mod table;

@@ -3,9 +3,9 @@
 //! Every kind of state changes twice, "early" and "late". A survivor, a backup or a mirror that is behind has only the
 //! early change. After the event, the number of changes that are left must be the one that the cell names.
 
-mod events;
+pub mod events;
 mod kinds;
-mod site;
+pub mod site;
 
 use kinds::KINDS;
 use site::Site;

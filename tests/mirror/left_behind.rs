@@ -1,11 +1,16 @@
 //! The parts of a source that are easily left behind: topics with two underscores, share groups, and older releases.
 
+use super::batches::{purge, run_words};
 use super::commands::{commit, group_state, wait_committed, wait_config};
 use super::engine_proxy::{Mode, Proxy};
 use super::support::*;
 use crate::share::member::{Member, deliveries};
 use crate::share::queue::Queue;
-use crate::support::Cluster;
+use crate::support::{Cluster, wait_for};
+use crate::transactions::wire::exchange;
+use highwater::wire::mirror_origin::MirrorOrigin;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
 use serde_json::json;
 
 fn sites(name: &str) -> (Cluster, Cluster) {
@@ -88,6 +93,48 @@ fn a_link_goes_on_when_its_source_gains_topic_ids() {
     mirror(&here, &["promote", "old"]).assert_ok("promote");
     mirror(&here, &["verify", "old"]).assert_ok("verify");
     assert_eq!(read(&here, "orders"), read(&source, "orders"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_topic_that_is_recreated_at_the_end_of_its_copy_does_not_pass_for_retention() {
+    let (source, here) = sites("link-recreated");
+    let fill = |topic| {
+        source.create_topic(topic, 1, 1, &[]);
+        write(&source, topic, 1..=10);
+    };
+    ["early", "late"].into_iter().for_each(fill);
+    let proxy = Proxy::start(source.spare_port(), source.kafka_port(1), 12);
+    proxy.set(Mode::KafkaTwo { has_topic_ids: false });
+    mirror(&here, &["create", "old", "--source", &proxy.address, "--topics", ".*"]).assert_ok("create");
+    let recreate = |topic, reason: &str| {
+        wait_status(&here, "old", "the records are copied", |status| copied(status, topic) == 10);
+        here.stop(1);
+        run_words(&source, &format!("topic delete {topic} --yes"));
+        fill(topic);
+        purge(&source, topic, 10);
+        write(&source, topic, 11..=12);
+        here.start_node(1);
+        let status = wait_status(&here, "old", reason, |status| {
+            copied(status, topic) > 10 || named(&status["topics"], topic)["reason"].to_string().contains(reason)
+        });
+        assert!(copied(&status, topic) <= 10, "the link has gone on with the new topic");
+        assert_eq!(read(&here, topic).len(), 10);
+    };
+    recreate("early", "as if its topic had been recreated");
+    mirror(&here, &["resume", "old"]).assert_ok("resume");
+    wait_status(&here, "old", "the link goes on", |status| copied(status, "early") == 12);
+
+    proxy.set(Mode::KafkaTwo { has_topic_ids: true });
+    let mut partition = OffsetForLeaderPartition::default();
+    MirrorOrigin::ask(&mut partition);
+    let topic = OffsetForLeaderTopic::default().with_topic(TopicName("late".into())).with_partitions(vec![partition]);
+    let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+    wait_for("the link has stored the id", DEADLINE, || {
+        let response = exchange(&here.bootstrap(), 4, &request).expect("a response");
+        MirrorOrigin::of(&response.topics[0].partitions[0]).filter(|origin| !origin.source_topic_id.0.is_nil())
+    });
+    recreate("late", "deleted and created again");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 mod access;
 mod apache_kafka;
 mod bad_input;
-mod batches;
+pub mod batches;
 mod clocks;
 mod commands;
 mod cut_over;

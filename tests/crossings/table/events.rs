@@ -83,7 +83,7 @@ fn all_state_meets_a_recovery_with_a_newer_backup() {
     assert_column("recovery with a backup", &site);
 }
 
-fn recover_from_first_node(site: &Site) {
+pub fn recover_from_first_node(site: &Site) {
     for node in [2, 3] {
         site.cluster.kill(node);
         fs::remove_dir_all(site.cluster.node_dir(node).join("data")).unwrap();

@@ -1,0 +1,319 @@
+//! Links meet forks at either site, schedules, dead letters, resets and long pauses.
+
+use super::table::events::recover_from_first_node;
+use super::table::site::{DEADLINE, SETTINGS, Site};
+use crate::mirror::batches::commit;
+use crate::mirror::support::{assert_refused, committed, copied, create_link, mirror, named, read, wait_status};
+use crate::released::rollback::LAST_RELEASE;
+use crate::share::queue::Queue;
+use crate::support::{Cluster, Finished, LONG_SESSION_MS, have, run, wait_for};
+use crate::transactions::librdkafka::{send, transactional_producer};
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+/// Topics with the number of records in their batches.
+const TOPICS: [(&str, usize); 3] = [("single", 1), ("some", 7), ("whole", 100)];
+const PAUSE: &str = "highwater topic config set later highwater.schedule.paused";
+const CREATE_SCHEDULE: &str =
+    "highwater topic create jobs --partitions 1; highwater topic create later --config highwater.schedule.target=jobs";
+
+fn create_topics(site: &Site, configs: &[&str]) {
+    TOPICS.iter().for_each(|(topic, _)| site.cluster.create_topic(topic, 1, site.cluster.nodes.into(), configs));
+}
+
+fn write(site: &Site, word: &str, count: usize) {
+    for (topic, batch_records) in TOPICS {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", site.bootstrap()).set("enable.idempotence", "true").set("log_level", "0");
+        let producer: BaseProducer = config.set("batch.num.messages", batch_records.to_string()).create().unwrap();
+        for number in 0..count {
+            producer.send(BaseRecord::<(), str>::to(topic).payload(&format!("{word}{number}"))).unwrap();
+        }
+        producer.flush(DEADLINE).unwrap();
+    }
+}
+
+fn link(here: &Site, source: &Site) {
+    create_link(&here.cluster, &source.bootstrap(), "l", ".*");
+}
+
+fn wait_copied(here: &Site, end: i64) {
+    wait_status(&here.cluster, "l", &format!("{end} records are copied"), |status| {
+        TOPICS.iter().all(|(topic, _)| copied(status, topic) == end)
+    });
+}
+
+fn offset(site: &Site, group: &str, topic: &str) -> Option<i64> {
+    committed(&site.bootstrap(), group, topic).map(|(offset, _)| offset)
+}
+
+fn wait_offset(site: &Site, group: &str, topic: &str, expected: Option<i64>) {
+    wait_for(&format!("{group} is at {expected:?}"), DEADLINE, || {
+        (offset(site, group, topic) == expected).then_some(())
+    });
+}
+
+fn reverse(here: &Site, other: &Site, flags: &[&str]) -> Finished {
+    mirror(&here.cluster, &[&["reverse", "l", "--source", &other.bootstrap(), "--topics", ".*"], flags].concat())
+}
+
+/// The histories part at offset 100, and the logs of `here` end at `end`.
+fn assert_cut_and_copied(here: &Site, other: &Site, end: i64) {
+    let named = format!("single, some, whole: The other cluster never got the last {} offsets: 100 to", end - 100);
+    commit(&here.cluster, "local", "whole", end - 1);
+    assert_refused(&reverse(here, other, &[]), &named);
+    assert_eq!(read(&here.cluster, "whole").len() as i64, end);
+    assert!(reverse(here, other, &["--cut-tail"]).assert_ok("reverse").stdout().contains(&named));
+    assert_eq!(offset(here, "local", "whole"), Some(100));
+    write(other, "next", 3);
+    for (topic, _) in TOPICS {
+        here.wait_for(&format!("highwater consume {topic} --from-beginning --until-end | grep next2"));
+    }
+    assert!(!reverse(here, other, &[]).assert_ok("a repeated reverse").stdout().contains("never got"));
+    TOPICS.iter().for_each(|(topic, _)| assert_eq!(read(&here.cluster, topic), read(&other.cluster, topic)));
+}
+
+/// Both sites get 110 records. Node 1 of `behind` is stopped before the last ten.
+fn leave_first_node_behind(east: &Site, west: &Site, behind: &Site) {
+    create_topics(east, &[]);
+    write(east, "common", 100);
+    link(west, east);
+    wait_copied(west, 100);
+    behind.wait_whole();
+    behind.cluster.stop(1);
+    write(east, "lost", 10);
+    wait_copied(west, 110);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_former_source_that_has_recovered_is_cut_where_the_histories_part() {
+    let (east, west) = (Site::start("links-recovered", 3), Site::start("links-recovered-west", 1));
+    leave_first_node_behind(&east, &west, &east);
+    west.run("highwater mirror failover l --yes");
+    recover_from_first_node(&east);
+    write(&east, "east", 30);
+    assert_cut_and_copied(&east, &west, 130);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_mirror_says_where_its_recovered_source_parts_and_follows_it() {
+    let (east, west) = (Site::start("links-forked", 3), Site::start("links-forked-west", 1));
+    leave_first_node_behind(&east, &west, &east);
+    recover_from_first_node(&east);
+    write(&east, "east", 30);
+    wait_status(&west.cluster, "l", "all partitions say where they part", |status| {
+        TOPICS.iter().all(|(topic, _)| named(&status["topics"], topic).to_string().contains("part at offset 100"))
+    });
+    assert_cut_and_copied(&west, &east, 110);
+    west.wait_for("highwater mirror promote l");
+}
+
+/// Lets an unclean election lose the ten records that `write_lost` adds to each topic.
+fn lose_by_election(site: &Site, write_lost: impl FnOnce()) {
+    for (topic, _) in TOPICS {
+        site.wait_for(&format!(
+            "highwater topic config set {topic} min.insync.replicas=1 unclean.leader.election.enable=true
+            highwater topic reassign {topic} -r 2,1"
+        ));
+    }
+    site.wait_whole();
+    site.cluster.stop(1);
+    write_lost();
+    site.cluster.kill(2);
+    site.cluster.start_node(1);
+    for (topic, _) in TOPICS {
+        site.wait_for(&format!("highwater consume {topic} --from-beginning --until-end | wc -l | grep -w 100"));
+    }
+    site.cluster.start_node(2);
+    site.wait_whole();
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_promoted_site_that_loses_mirrored_records_keeps_its_transactions_and_is_followed() {
+    let (east, west) = (Site::start("links-elected-east", 1), Site::start("links-elected", 3));
+    create_topics(&east, &[]);
+    write(&east, "common", 100);
+    link(&west, &east);
+    wait_copied(&west, 100);
+    lose_by_election(&west, || {
+        write(&east, "lost", 10);
+        west.wait_for("highwater mirror promote l");
+    });
+    // The transaction begins below the seal, but is not the source's.
+    let producer = transactional_producer(&west.bootstrap(), "own", 600_000);
+    producer.begin_transaction().unwrap();
+    TOPICS.iter().for_each(|(topic, _)| send(&producer, topic, "transacted"));
+    producer.flush(DEADLINE).unwrap();
+    for node in [1, 2] {
+        west.cluster.stop(node);
+        west.cluster.start_node(node);
+        west.wait_whole();
+    }
+    producer.commit_transaction(DEADLINE).unwrap();
+    write(&west, "west", 30);
+    let records = west.wait_for("highwater consume whole --from-beginning --until-end | grep -B99 west29");
+    assert!(records.contains("transacted"), "{records}");
+    assert_cut_and_copied(&east, &west, 110);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_finds_a_fork_that_the_last_release_did_not_store() {
+    if !have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
+    let [east, west] = [("links-old-east", 3), ("links-old-west", 1)].map(|(name, nodes)| {
+        let cluster = Cluster::reserve(name, nodes);
+        let (dir, port, nodes) = (cluster.dir.display().to_string(), cluster.port.to_string(), nodes.to_string());
+        let session = format!("broker.session.timeout.ms={LONG_SESSION_MS}");
+        let mut arguments = vec!["dev", "--detach", "--nodes", &nodes, "--dir", &dir, "--port", &port];
+        arguments.extend(SETTINGS.into_iter().chain([&*session]).flat_map(|setting| ["--set", setting]));
+        run(LAST_RELEASE, &arguments).assert_ok("dev");
+        Site { cluster, is_tiered: false }
+    });
+    create_topics(&east, &[]);
+    write(&east, "common", 100);
+    link(&west, &east);
+    // Nodes 1 and 2 come back with this release, and the level stays.
+    lose_by_election(&east, || {
+        write(&east, "lost", 10);
+        wait_copied(&west, 110);
+    });
+    write(&east, "east", 30);
+    west.run("highwater mirror failover l --yes");
+    assert_cut_and_copied(&east, &west, 130);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_former_source_follows_a_site_that_was_restored() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (east, lost) = (Site::start("links-restored-east", 1), Site::start_tiered("links-lost", 1, bucket.path(), &[]));
+    create_topics(&east, &[]);
+    write(&east, "common", 100);
+    link(&lost, &east);
+    wait_copied(&lost, 100);
+    lost.run("for topic in single some whole; do highwater topic config set $topic remote.storage.enable=true; done");
+    lost.wait_for("highwater tier sync");
+    drop(lost);
+    write(&east, "east", 10);
+    let west = Site::start_tiered("links-restored", 1, bucket.path(), &[]);
+    west.wait_for("highwater cluster restore --yes");
+    write(&west, "west", 30);
+    for site in [&east, &west] {
+        site.run("highwater topic create namesake --partitions 1; echo $HIGHWATER_ADMIN | highwater produce namesake");
+    }
+    assert_cut_and_copied(&east, &west, 110);
+    assert_refused(&reverse(&east, &west, &["namesake", "--cut-tail"]), "no copy of this one");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn schedules_deliver_at_one_site_after_each_switch() {
+    let (east, west) = (Site::start("links-switch-east", 1), Site::start("links-switch-west", 1));
+    east.run(CREATE_SCHEDULE);
+    link(&west, &east);
+    let mut expected = String::new();
+    let switches = [(&east, &west, "promote l"), (&west, &east, "promote l"), (&east, &west, "failover l --yes")];
+    for (number, (from, to, command)) in switches.into_iter().enumerate() {
+        from.run(&format!("{PAUSE}=true; echo job{number} | highwater produce later"));
+        to.wait_for(&format!("highwater consume later --from-beginning --until-end | grep job{number}"));
+        to.wait_for(&format!("highwater mirror {command}"));
+        assert!(!to.run("highwater topic config list later").contains("paused"), "paused at both sites");
+        assert_eq!(from.run("highwater consume jobs --from-beginning --until-end"), expected);
+        expected += &format!("job{number}\n");
+        assert_eq!(to.run(&format!("highwater consume jobs --from-beginning --max {}", number + 1)), expected);
+        from.wait_for(&format!("highwater mirror reverse l --source {} --cut-head --cut-tail", to.bootstrap()));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_brings_back_the_pending_records_that_the_former_source_has_purged() {
+    let (east, west) = (Site::start("links-purged-east", 1), Site::start("links-purged-west", 1));
+    east.run(&format!("{CREATE_SCHEDULE}; {PAUSE}=true; echo job | highwater produce later --delay 1d"));
+    link(&west, &east);
+    west.wait_for("highwater mirror promote l");
+    east.run("highwater topic purge later --yes");
+    reverse(&east, &west, &["--cut-tail"]).assert_ok("reverse");
+    west.run(&format!("{PAUSE}=true"));
+    east.wait_for("highwater mirror promote l");
+    assert_eq!(east.run("highwater consume later --from-beginning --until-end"), "job\n");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_failover_repeats_deliveries_and_dead_letters_that_were_not_copied() {
+    let (east, west) = (Site::start("links-output-east", 1), Site::start("links-output-west", 1));
+    east.run(&format!(
+        "{CREATE_SCHEDULE}; {PAUSE}=true; seq 100 | highwater produce later
+        highwater topic create failing --partitions 1; seq 3 | highwater produce failing
+        highwater topic create dlq.failing --partitions 1 --config errors.deadletterqueue.group.enable=true
+        highwater group config set failing:workers share.auto.offset.reset=earliest \
+            errors.deadletterqueue.topic.name=dlq.failing"
+    ));
+    link(&west, &east);
+    wait_status(&west.cluster, "l", "the jobs are copied", |status| copied(status, "later") == 100);
+    west.run("highwater mirror pause l jobs dlq.failing");
+    east.run("highwater consume failing --share failing:workers --max 3 --ack reject");
+    Queue::open(&east.bootstrap(), "failing").wait_for_start(3);
+    east.run(&format!("{PAUSE}=false"));
+    east.wait_for("highwater consume later --from-beginning --until-end | wc -l | grep -w 0");
+    // The comparison waits while the link may still make up a difference.
+    assert!(!mirror(&west.cluster, &["verify", "l", "failing", "later", "--wait", "5s"]).stdout().is_empty());
+    east.cluster.kill(1);
+    west.run("highwater mirror failover l --yes; echo last | highwater produce later --delay 1s");
+    let jobs = west.wait_for("highwater consume jobs --from-beginning --until-end | grep -B200 last").lines().count();
+    assert_eq!((jobs, Queue::open(&west.bootstrap(), "failing").starts()), (101, vec![0]));
+}
+
+#[test]
+fn a_link_leaves_resets_alone_and_copies_the_acls_of_subjects() {
+    let (east, west) = (Site::start("links-reset-east", 1), Site::start("links-reset-west", 1));
+    let there = Queue::create(&east.cluster, "jobs");
+    there.send(0..10);
+    let move_to = |offset| {
+        there.reset(offset).unwrap();
+        ["reset", "other"].into_iter().for_each(|group| commit(&east.cluster, group, "jobs", offset));
+    };
+    move_to(5);
+    east.run("highwater acl add alice may write subject shop.Order");
+    let (source, registry) = (east.bootstrap(), east.registry());
+    west.run(&format!("highwater mirror create l --source {source} --topics jobs --groups '.*' --schemas {registry}"));
+    wait_offset(&west, "reset", "jobs", Some(5));
+    let here = Queue::open(&west.bootstrap(), "jobs");
+    here.wait_for_start(5);
+    here.reset(2).unwrap();
+    west.run("highwater group reset-offsets reset --topic jobs --to-offset 2 --execute");
+    west.cluster.kill_and_start_all();
+    move_to(8);
+    let said = west.wait_for("highwater mirror promote l");
+    let offsets = ["reset", "other"].map(|group| offset(&west, group, "jobs"));
+    let has_acl = west.run("highwater acl list").contains("shop.Order");
+    assert_eq!((offsets, here.starts(), has_acl), ([Some(2), Some(8)], vec![2], true));
+    assert!(said.contains("group reset: it is at 2"), "{said}");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn copied_offsets_outlast_their_retention_in_a_pause_and_an_outage() {
+    let short = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=1000"];
+    let west = Site { cluster: Cluster::start("links-expiry", 1, &[&SETTINGS[..], &short].concat()), is_tiered: false };
+    let sources = ["paused", "lost"].map(|name| {
+        let source = Site::start(&format!("links-expiry-{name}"), 1);
+        source.run(&format!("highwater topic create {name} --partitions 1; seq 9 | highwater produce {name}"));
+        commit(&source.cluster, name, name, 5);
+        create_link(&west.cluster, &source.bootstrap(), name, name);
+        wait_offset(&west, name, name, Some(5));
+        source
+    });
+    west.run("highwater mirror pause paused");
+    sources[1].cluster.kill(1);
+    west.cluster.create_topic("own", 1, 1, &[]);
+    commit(&west.cluster, "younger", "own", 0);
+    wait_offset(&west, "younger", "own", None);
+    assert_eq!(["paused", "lost"].map(|name| offset(&west, name, name)), [Some(5); 2]);
+}
