@@ -14,6 +14,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_config::transaction::{HANGING_ABORT_AFTER, HANGING_CHECK_INTERVAL};
 use highwater_ids::*;
 use highwater_log::partition::transactions::types::ProducerState;
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_platform::{clock, threads};
 use highwater_replica::error::PartitionError;
@@ -173,18 +174,28 @@ impl Hanging {
         }
     }
 
-    /// Aborts the hanging transactions from before a recovery at once, whatever the policy is. Their coordinator has lost
-    /// its record of them, or their partition its marker.
+    /// Aborts the hanging transactions from before a recovery or a loss in `__transaction_state` at once, whatever the
+    /// policy is. Their coordinator has lost its record of them, or their partition its marker.
     async fn abort_inherited(self) {
-        let mut searched_at = None;
+        let (mut searched_at, mut known_losses, mut open_at_loss) = (None, Vec::new(), BTreeSet::<OpenId>::new());
         loop {
             tokio::time::sleep(INHERITED_INTERVAL).await;
             let image = self.coordinator.peers().image();
-            if image.last_recovery().is_none() || searched_at == Some(image.index) {
+            let losses = losses_of_state(&image);
+            let is_new_loss = losses != known_losses;
+            if (image.last_recovery().is_none() && !is_new_loss && open_at_loss.is_empty())
+                || searched_at == Some(image.index)
+            {
                 continue;
             }
             let (mut open, unsearched) = self.search_all_led().await;
-            open.retain(|open| image.is_from_before_recovery(open.producer.id));
+            open.retain(|open| {
+                is_new_loss || open_at_loss.contains(&open.id()) || image.is_from_before_recovery(open.producer.id)
+            });
+            open_at_loss = open.iter().map(Open::id).collect();
+            if unsearched.is_empty() {
+                known_losses = losses;
+            }
             searched_at = (open.is_empty() && unsearched.is_empty()).then_some(image.index);
             for open in self.hanging_among(open).await.unwrap_or_default() {
                 if let Err(error) = self.abort(open.partition.id, open.first_offset).await {
@@ -301,6 +312,15 @@ impl Hanging {
             _ => Err(HangingError::NotReplicated),
         }
     }
+}
+
+/// Returns the epochs in which partitions of `__transaction_state` last lost records.
+fn losses_of_state(image: &Image) -> Vec<LeaderEpoch> {
+    let Some(topic) = image.topic_by_name(TRANSACTIONS_TOPIC) else { return Vec::new() };
+    (0..)
+        .take(topic.partitions.len())
+        .filter_map(|number| image.last_loss(TopicPartition::new(topic.id, number)))
+        .collect()
 }
 
 /// Returns the partitions that `broker` leads in the image, and that were not searched.

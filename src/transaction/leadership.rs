@@ -163,13 +163,18 @@ impl Leader {
 
     async fn load(&self) -> Table {
         let (partition, started) = (self.log.id.partition, clock::now());
-        let table = loop {
+        let mut table = loop {
             match replay(&self.log, self.term.epoch, LoadedRecords::default()).await {
                 Ok(loaded) => break loaded.into_table(),
                 Err(error) => logging::debug!(partition, %error, "cannot load transactions yet; trying again"),
             }
             sleep(BACKOFF.pause(u32::MAX)).await;
         };
+        // This node leads the log, so it needs no report of the fork.
+        let loss = self.shared.quorum.image().last_loss(self.log.id);
+        if let Some((_, end)) = loss.and_then(|epoch| self.log.end_before_epoch(self.term.epoch, epoch)) {
+            table.note_loss(end);
+        }
         let (ids, milliseconds) = (table.all().len(), clock::now().duration_since(started).as_millis());
         if ids > 0 {
             logging::info!(partition, epoch = self.term.epoch.0, ids, milliseconds, "loaded transactional ids");

@@ -18,11 +18,15 @@ const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 pub(crate) struct LoadedRecords {
     newest: HashMap<Arc<str>, (Offset, Transaction)>,
     end: Offset,
+    /// The end of the last damaged records that were skipped.
+    skipped_end: Offset,
 }
 
 impl LoadedRecords {
     pub(crate) fn into_table(self) -> Table {
-        Table::of(self.newest, self.end)
+        let mut table = Table::of(self.newest, self.end);
+        table.note_loss(self.skipped_end);
+        table
     }
 
     fn apply(&mut self, offset: Offset, id: &str, transaction: Option<Transaction>) {
@@ -66,5 +70,9 @@ impl Replayed for LoadedRecords {
             }
         }
         next
+    }
+
+    fn skip_to(&mut self, end: Offset) {
+        self.skipped_end = end;
     }
 }

@@ -208,7 +208,7 @@ impl StatePartition {
             logging::info!(
                 transactional_id = &*id,
                 timeout_ms,
-                "aborting a transaction that timed out, or that a recovery has ended"
+                "aborting a transaction that timed out, or whose records may be lost"
             );
             count += 1;
         }
@@ -332,9 +332,12 @@ impl StatePartition {
                 let mut table = self.table.lock();
                 let now_ms = self.environment.now_ms();
                 let decision = decide(&mut table, Given { now_ms, unused_id });
-                // A repeated commit must still learn that it has succeeded.
+                // A repeated commit must still learn that it has succeeded. An older client has one epoch for many
+                // transactions, so after a loss its request may be about a transaction that the log no longer has.
                 let is_repeat = |entry: &&Entry| {
-                    entry.transaction.state != State::Ongoing && matches!(decision, Ok(Step::Answer(_)))
+                    entry.transaction.state != State::Ongoing
+                        && (entry.transaction.is_epoch_raised || !entry.may_be_outdated)
+                        && matches!(decision, Ok(Step::Answer(_)))
                 };
                 let retired =
                     table.get(id).filter(|entry| !is_repeat(entry)).and_then(|entry| self.retired(entry, now_ms));
@@ -366,9 +369,10 @@ impl StatePartition {
         answer
     }
 
-    /// Returns the record that must come before any other, if the entry's producer id is from before a recovery.
+    /// Returns the record that must come before any other, if the entry's producer id is from before a loss.
     fn retired(&self, entry: &Entry, now_ms: i64) -> Option<Transaction> {
-        let is_inherited = self.environment.is_from_before_recovery(entry.transaction.producer.id);
+        let is_inherited =
+            entry.may_be_outdated || self.environment.is_from_before_recovery(entry.transaction.producer.id);
         is_inherited.then(|| entry.transaction.retired(now_ms)).flatten()
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct Entry {
     pub opened_ms: i64,
     /// This coordinator saw the id begin a transaction after an earlier one.
     has_reopened: bool,
+    /// The log may have lost later records about this producer id.
+    pub may_be_outdated: bool,
 }
 
 impl Entry {
@@ -50,8 +52,14 @@ pub(crate) struct Table {
 impl Table {
     /// Builds the table from the newest record of each id, in any order.
     pub(crate) fn of(records: impl IntoIterator<Item = (Arc<str>, (Offset, Transaction))>, end: Offset) -> Table {
-        let entry =
-            |(offset, transaction)| Entry { transaction, offset, connection: 0, opened_ms: 0, has_reopened: false };
+        let entry = |(offset, transaction)| Entry {
+            transaction,
+            offset,
+            connection: 0,
+            opened_ms: 0,
+            has_reopened: false,
+            may_be_outdated: false,
+        };
         let entries: BTreeMap<_, _> = records.into_iter().map(|(id, record)| (id, entry(record))).collect();
         let select =
             |wanted: bool| entries.iter().filter(move |(_, entry)| entry.transaction.state.is_unfinished() == wanted);
@@ -83,6 +91,9 @@ impl Table {
             entry.has_reopened
                 || entry.transaction.state == State::CompleteCommit && transaction.state == State::Ongoing
         });
+        let may_be_outdated = old.as_ref().is_some_and(|(_, entry)| {
+            entry.may_be_outdated && entry.transaction.producer.id == transaction.producer.id
+        });
         let (id, connection) = match old {
             Some((id, entry)) if entry.transaction.producer == transaction.producer => (id, entry.connection),
             Some((id, _)) => (id, 0),
@@ -93,7 +104,12 @@ impl Table {
         } else {
             self.finished.insert(offset, id.clone());
         }
-        self.entries.insert(id, Entry { transaction, offset, connection, opened_ms, has_reopened });
+        self.entries.insert(id, Entry { transaction, offset, connection, opened_ms, has_reopened, may_be_outdated });
+    }
+
+    /// Notes that the log has lost records that came after those below `end`.
+    pub(crate) fn note_loss(&mut self, end: Offset) {
+        self.entries.values_mut().for_each(|entry| entry.may_be_outdated |= entry.offset < end);
     }
 
     pub(crate) fn note_connection(&mut self, id: &str, connection: ConnectionNumber) {
