@@ -120,7 +120,7 @@ fn commit(group: String, offsets: Vec<GroupOffset>) -> OffsetCommit {
     let (commit_ms, leader_epoch) = (clock::wall_ms(), LeaderEpoch::NONE.0);
     let write = |GroupOffset { topic, partition, offset, metadata }| {
         let committed =
-            Committed { offset: offset.0, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms: None };
+            Committed { offset: offset.0, leader_epoch, metadata: metadata.into(), commit_ms, ..Committed::default() };
         OffsetWrite { topic, partition, committed }
     };
     OffsetCommit { group, generation: -1, offsets: offsets.into_iter().map(write).collect(), ..OffsetCommit::default() }

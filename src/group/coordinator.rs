@@ -64,6 +64,7 @@ impl Coordinator {
         tokio::spawn(GroupRuntime::run_publisher(Arc::downgrade(&runtime), runtime.wake_publisher.clone()));
         let interval = Duration::from_millis(runtime.settings.expiry_interval_ms.unsigned_abs());
         tokio::spawn(GroupRuntime::run_expirer(Arc::downgrade(&runtime), interval));
+        tokio::spawn(GroupRuntime::report_losses(Arc::downgrade(&runtime)));
         let lag = LagWatch::new(parts.log_ends);
         let interval = parts.config.kafka.get(LAG_INTERVAL);
         tokio::spawn(lag.clone().run(Arc::downgrade(&runtime), interval, runtime.memory.offsets.pool().charge(0)));

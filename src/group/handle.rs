@@ -67,6 +67,8 @@ pub(crate) struct GroupState {
     account: GroupAccount,
     /// When the group last had a member or a commit, or was loaded, by the wall clock.
     pub used_ms: i64,
+    /// The group has had a member since it was loaded.
+    pub is_resumed: bool,
     /// The deadline under which the timers hold this group.
     pub scheduled: Option<Millis>,
     /// The last deadline was checked too late.
@@ -96,6 +98,7 @@ impl GroupHandle {
             revisions: Revisions::default(),
             account: GroupAccount::new(totals),
             used_ms: clock::wall_ms(),
+            is_resumed: false,
             scheduled: None,
             is_late: false,
             sessions_restarted_at: None,

@@ -149,7 +149,7 @@ pub(crate) fn group_positions(
     let state = handle.lock();
     if state.machine.is_share() {
         let added = state.offsets.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
-        let mut all = state.offsets.shares.starts().chain(added).filter_map(|(partition, committed, finished)| {
+        let mut all = state.offsets.shares.starts(image).chain(added).filter_map(|(partition, committed, finished)| {
             let topic = image.topic(partition.topic)?.name.as_str().into();
             Some(CommittedPosition { group: group.clone(), topic, partition, committed, finished })
         });
@@ -157,14 +157,15 @@ pub(crate) fn group_positions(
     }
     let mut topics: BTreeSet<Arc<str>> = owned.into_keys().map(Arc::from).collect();
     if !state.machine.protocol_type().is_empty() {
-        topics.extend(state.offsets.positions().map(|(topic, ..)| topic.clone()));
+        topics.extend(state.offsets.topics().cloned());
     }
     let count_of = |topic: &str| image.topic_by_name(topic).map_or(0, |topic| topic.partitions.len());
     let uncommitted = topics
         .iter()
         .flat_map(|topic| (0..).take(count_of(topic)).map(move |partition| (topic, partition, NOT_COMMITTED.0)))
-        .filter(|(topic, partition, _)| state.offsets.get(topic, *partition).is_none());
-    let mut all = state.offsets.positions().chain(uncommitted);
+        .filter(|(topic, partition, _)| state.offsets.get_current(image, topic, *partition).is_none());
+    let committed = state.offsets.all_current(image).map(|(topic, partition, at)| (topic, partition, at.offset));
+    let mut all = committed.chain(uncommitted);
     let found = all.by_ref().take(max).filter_map(|(topic, partition, at)| position(topic, partition, Offset(at)));
     (found.collect(), all.count())
 }

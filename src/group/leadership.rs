@@ -6,11 +6,10 @@
 //! resigned ─→ requests fail at once ─→ parked requests are refused
 //! ```
 
-use super::offsets::loaded::LoadedOffsets;
+use super::offsets::loaded::{LoadContext, LoadedOffsets};
 use super::offsets::log::OffsetsLog;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
-use crate::offsets::caps::PositionCaps;
 use highwater_ids::{LeaderEpoch, TopicPartition};
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
@@ -39,7 +38,7 @@ impl LeadershipListener for GroupRuntime {
 impl GroupRuntime {
     fn start_leading(&self, id: TopicPartition, epoch: LeaderEpoch, log: Arc<dyn OffsetsLog>) {
         // This image is no older than the one that the former coordinator used. So the loaded offsets belong to the
-        // topics that have their names in it, unless a topic was recreated before any of its tombstones was replicated.
+        // topics that have their names in it, unless their stamps name other ones.
         let begun = self.image();
         let partition = Arc::new(OffsetsPartition::loading(id, epoch, log, self.memory.clone()));
         let former = self.partitions.write().insert(id.partition, partition.clone());
@@ -49,12 +48,12 @@ impl GroupRuntime {
 
     async fn load(self: Arc<Self>, partition: Arc<OffsetsPartition>, begun: Arc<Image>) {
         let started = self.timers.now();
-        let LoadedOffsets { groups: mut offsets, transactions, published, end, .. } = loop {
+        let LoadedOffsets { groups: mut offsets, transactions, published, end, skipped_end, .. } = loop {
             if partition.is_gone() {
                 return self.stored_names.forget(partition.id.partition);
             }
-            let caps = PositionCaps::new(&begun, partition.id);
-            match partition.log.clone().load(partition.epoch, self.names.clone(), caps).await {
+            let context = LoadContext { image: begun.clone(), log: partition.id };
+            match partition.log.clone().load(partition.epoch, self.names.clone(), context).await {
                 Ok(offsets) => break offsets,
                 Err(error) => {
                     logging::debug!(
@@ -77,6 +76,8 @@ impl GroupRuntime {
         let loading: Vec<i32> = loading.map(|other| other.id.partition).collect();
         let names = self.stored_names.take(partition.id.partition, begun.index, &loading, count, &image);
         let led_groups = names.iter().filter_map(|name| Some((name, image.groups.groups.get(name)?)));
+        let with_progress = led_groups.clone().map(|(name, _)| (name, offsets.contains_key(name)));
+        self.note_losses(&partition, with_progress, skipped_end.is_some(), &image);
         *partition.published.lock() = published;
         let awaits_markers = partition.restore_transactions(transactions, end);
         self.note_takeover();

@@ -31,7 +31,8 @@
 //!   `consumer/restore`.
 //!
 //! State that must outlive the coordinator is in two places. Members, generation and assignment are in the metadata
-//! image, committed before any member is told of them. Offsets are in `__consumer_offsets`.
+//! image, committed before any member is told of them. Offsets are in `__consumer_offsets`. If that loses records,
+//! `lost_progress` keeps the groups from skipping any.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
 //! `settings` have all bounds. `memory` counts the heap of all groups, `admission` refuses more, and `dormant` is the
@@ -63,6 +64,7 @@ mod lag_watch;
 mod leadership;
 mod limits;
 pub mod log_ends;
+mod lost_progress;
 mod machine;
 mod memory;
 mod names;

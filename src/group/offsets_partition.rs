@@ -52,6 +52,8 @@ pub(crate) struct OffsetsPartition {
     pub published: Mutex<BTreeMap<String, Published>>,
     /// The groups whose record in the log may be out of date.
     pub unpublished: Mutex<BTreeSet<String>>,
+    /// The groups that may have lost progress, until the image marks them. No group may be locked under this lock.
+    pub unstored_losses: Mutex<BTreeSet<String>>,
 }
 
 impl OffsetsPartition {
@@ -75,6 +77,7 @@ impl OffsetsPartition {
             markers_end: watch::Sender::new(None),
             published: Mutex::default(),
             unpublished: Mutex::default(),
+            unstored_losses: Mutex::default(),
         }
     }
 
@@ -177,6 +180,7 @@ impl OffsetsPartition {
         {
             handles.remove(&handle.group);
             self.share_groups.lock().remove(&handle.group);
+            self.unstored_losses.lock().remove(&handle.group);
         }
     }
 

@@ -104,6 +104,11 @@ impl Coordinator {
         })
     }
 
+    /// Tells whether the group may have read topics or partitions in which it has no progress now.
+    pub fn has_lost_progress(&self, group: &str) -> bool {
+        self.runtime.partition_of(group).is_ok_and(|partition| self.runtime.has_lost_progress(&partition, group))
+    }
+
     /// Returns the group's last rebalances, the newest last, including those under former coordinators.
     #[cfg(test)]
     pub(crate) fn history(&self, group: &str) -> Vec<highwater_metadata::group_change::Rebalance> {

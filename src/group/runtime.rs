@@ -164,11 +164,12 @@ impl GroupRuntime {
         let (value, mut effects) = act(&mut state, now);
         effects.extend(state.machine.downgrade(now));
         let follow_up = state.perform(effects);
-        let is_removed = follow_up.is_long_empty && state.offsets.is_empty();
+        let is_removed = follow_up.is_long_empty && self.has_nothing_to_keep(partition, &handle.group, &state);
         if is_removed {
             let effects = state.machine.end(GroupError::NotAvailable);
             state.perform(effects);
         }
+        state.is_resumed |= state.machine.member_count() > 0;
         if had_members && state.machine.member_count() == 0 {
             state.used_ms = clock::wall_ms();
         }
@@ -183,6 +184,23 @@ impl GroupRuntime {
             self.tokio.spawn(self.to_arc().remove_unused(partition.clone(), handle.clone()));
         }
         value
+    }
+
+    /// Tells whether a missing offset or share state of the group may have been lost; see `lost_progress.rs`. That ends
+    /// once the group has gone on for so long that the offsets of its other topics would have expired.
+    pub(crate) fn has_lost_progress(&self, partition: &OffsetsPartition, group: &str) -> bool {
+        let is_unstored = partition.unstored_losses.lock().contains(group);
+        is_unstored || self.image().history.lost_progress.get(group).is_some_and(|ms| *ms == 0 || self.is_retained(*ms))
+    }
+
+    /// Tells whether an empty group may be removed. One that has lost its progress stays as long as that would have.
+    pub(crate) fn has_nothing_to_keep(&self, partition: &OffsetsPartition, group: &str, state: &GroupState) -> bool {
+        let would_stay = || state.machine.is_share() || self.is_retained(state.used_ms);
+        state.offsets.is_empty() && !(self.has_lost_progress(partition, group) && would_stay())
+    }
+
+    fn is_retained(&self, since_ms: i64) -> bool {
+        clock::wall_ms().saturating_sub(since_ms) < self.settings.offsets_retention_ms
     }
 
     /// Reads a group's state machine, which is woken for the moment if need be.

@@ -95,6 +95,7 @@ pub(crate) async fn add_to_description(
     let mut total = sum(group.partitions.iter().filter_map(|row| row.queue.clone()));
     // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
     total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
+    total.waiting_unknown |= group.partitions.is_empty() && groups.has_lost_progress(&group.name);
     group.queue = Some(total);
     group.redrive = groups.redrive_status(&group.name).ok().and_then(|status| redrive::summary(&status));
     let Some(target) = Target::of(image, &group.name) else { return };
@@ -132,8 +133,13 @@ pub(crate) fn add_stored(listed: &mut [GroupSummary], groups: &Coordinator, imag
         let measured = group.lag.map_or(0, |lag| usize::try_from(lag.partitions).unwrap_or(0));
         let archiving = states.iter().map(|(_, state)| state.waiting_letters()).sum();
         let deferred = states.iter().map(|(_, state)| state.deferred(clock::wall_ms())).sum();
-        group.queue =
-            Some(QueueCounts { archiving, deferred, waiting_unknown: measured < begun, ..QueueCounts::default() });
+        let is_lost = begun < all.max(1) && groups.has_lost_progress(&group.name);
+        group.queue = Some(QueueCounts {
+            archiving,
+            deferred,
+            waiting_unknown: is_lost || measured < begun,
+            ..QueueCounts::default()
+        });
     }
 }
 

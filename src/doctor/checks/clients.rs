@@ -59,6 +59,17 @@ pub(crate) fn groups(facts: &Facts) -> Vec<Finding> {
             .mend("`highwater group describe` of a share group gives the reason.")
             .run("highwater group list")
     }));
+    let lost = facts.image.history.lost_progress.iter().filter(|(_, resumed_ms)| **resumed_ms == 0);
+    let lost: Vec<&String> = lost.map(|(name, _)| name).collect();
+    if let Some(first) = lost.first() {
+        let names = listed(lost.iter().map(|name| format!("'{name}'")));
+        found.push(
+            Finding::new(Note, format!("Groups may have lost their progress: {names}."))
+                .because("__consumer_offsets has lost records. Where such a group has no offset, it begins at the oldest record.")
+                .mend("Start the consumers. To repeat fewer records, first use `highwater group reset-offsets`.")
+                .run(describe(first)),
+        );
+    }
     if let Some(first) = abandoned.first() {
         let names = listed(abandoned.iter().map(|name| format!("'{name}'")));
         found.push(

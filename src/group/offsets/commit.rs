@@ -28,7 +28,12 @@ impl Coordinator {
             if bugs::is(Bug::ZombieCommits) {
                 allowed = Ok(());
             }
-            (allowed.and_then(|()| self.runtime.write_commits(&partition, &handle, state, records)), Vec::new())
+            (
+                allowed.and_then(|()| {
+                    self.runtime.write_commits(&partition, &handle, state, commit.names_member(), records)
+                }),
+                Vec::new(),
+            )
         });
         let outcome = self.runtime.wait_for_write(begun?).await;
         // Renew the member's session: its heartbeats were queued behind this commit on the same connection.

@@ -4,25 +4,26 @@
 //! Invariant: of a partition's replicated commits, the highest one in the log is visible. So commits may end their
 //! waits in any order.
 //!
-//! An offset takes forty bytes. Topic names are shared (`group/names.rs`), and metadata, which most commits lack, is
+//! An offset takes 48 bytes. Topic names are shared (`group/names.rs`), and metadata, which most commits lack, is
 //! stored apart.
 
 use super::records::{OffsetKey, OffsetRecord};
-use super::requests::Committed;
+use super::requests::{Committed, Stamp};
 use crate::share::states::ShareStates;
 use crate::small_map::SmallMap;
-use highwater_ids::{Offset, ProducerId, TopicId};
+use highwater_ids::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 use highwater_metadata::coordinator_memory::Claim;
+use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The heap of an offset, of a topic's entries, and of an offset's metadata without its text.
-const OFFSET_BYTES: usize = 44;
+const OFFSET_BYTES: usize = 52;
 const TOPIC_BYTES: usize = 128;
 const EXTRA_BYTES: usize = 64;
 /// The heap of a pending record, and of the first nodes of the maps that hold such records.
-const PENDING_BYTES: usize = 240;
+const PENDING_BYTES: usize = 264;
 const PENDING_MAPS_BYTES: usize = 1_280;
 
 /// An offset that fetches may return.
@@ -30,9 +31,14 @@ const PENDING_MAPS_BYTES: usize = 1_280;
 pub(super) struct VisibleOffset {
     /// The place of its record in the log.
     pub at: Offset,
-    offset: i64,
+    pub offset: i64,
     commit_ms: i64,
-    leader_epoch: i32,
+    /// As the client gave it.
+    pub leader_epoch: i32,
+    /// The leader epoch in which the offset is valid.
+    pub epoch: LeaderEpoch,
+    /// The leader epoch in which a consumer last fetched the offset, or else `epoch`.
+    pub fetched_epoch: LeaderEpoch,
     pub partition: i32,
     /// `None` if there is neither metadata nor an expiry time.
     extra: Option<Arc<Extra>>,
@@ -56,6 +62,20 @@ impl VisibleOffset {
             metadata: self.extra.as_ref().map(|extra| extra.metadata.clone()).unwrap_or_default(),
             commit_ms: self.commit_ms,
             expire_ms: self.extra.as_ref().and_then(|extra| extra.expire_ms),
+            stamp: Stamp::default(),
+        }
+    }
+
+    fn position(&self, image: &Image, topic: &str) -> Option<Position> {
+        let partition = TopicPartition::new(*image.topic_ids.get(topic)?, self.partition);
+        Some(Position { partition, epoch: self.epoch, offset: Offset(self.offset) })
+    }
+
+    /// Returns the offset at which the group goes on. It is lower if the log has lost the records before it.
+    fn continued(&self, image: &Image, topic: &str) -> Committed {
+        match self.position(image, topic).map(|position| image.continued(position).0) {
+            Some(offset) if offset < self.offset => Committed { offset, leader_epoch: -1, ..self.committed() },
+            _ => self.committed(),
         }
     }
 }
@@ -100,6 +120,8 @@ pub(crate) struct Offsets {
     pub(super) origins: SmallMap<Arc<str>, Origin>,
     /// The records that wait for each producer's markers; see `undecided.rs`. They count as pending too.
     pub(super) undecided: BTreeMap<ProducerId, PlacedRecords>,
+    /// The time of the first commit that was held at a fork; see `stamps.rs`.
+    pub(super) held_since_ms: SmallMap<TopicPartition, i64>,
     /// A share group has these instead of committed offsets. They never expire.
     pub shares: ShareStates,
     /// The sums over the visible offsets, and over the pending records.
@@ -161,7 +183,7 @@ impl Offsets {
     }
 
     pub(crate) fn visible_bytes(&self) -> usize {
-        self.offset_bytes + self.by_topic.len() * TOPIC_BYTES
+        self.offset_bytes + self.by_topic.len() * TOPIC_BYTES + self.held_since_ms.len() * OFFSET_BYTES
     }
 
     pub(crate) fn pending_bytes(&self) -> usize {
@@ -230,6 +252,8 @@ impl Offsets {
             offset: committed.offset,
             commit_ms: committed.commit_ms,
             leader_epoch: committed.leader_epoch,
+            epoch: committed.stamp.epoch,
+            fetched_epoch: committed.stamp.epoch,
             partition,
             extra: shared(near.and_then(|index| entries[index].extra.as_ref()), wanted),
         };
@@ -263,12 +287,23 @@ impl Offsets {
         Some(entries[index].committed())
     }
 
-    /// Like [`Offsets::get`], but leaves out an offset of a former topic whose name another topic has in `image`. Its
-    /// tombstone may take long, because the log refuses writes while it has too few replicas.
+    /// Returns the offset at which the group goes on in the topic that has this name in `image`.
     pub(crate) fn get_current(&self, image: &Image, topic: &str, partition: i32) -> Option<Committed> {
+        Some(self.current(image, topic, partition)?.continued(image, topic))
+    }
+
+    /// Tells whether [`Offsets::get_current`] may still fall, because a fork of the partition is open.
+    pub(super) fn awaits_fork(&self, image: &Image, topic: &str, partition: i32) -> bool {
+        let position = self.current(image, topic, partition).and_then(|entry| entry.position(image, topic));
+        position.is_some_and(|position| image.continuity(position) == Continuity::Undecided)
+    }
+
+    /// Leaves out an offset of a former topic whose name another topic has in `image`. Its tombstone may take long,
+    /// because the log refuses writes while it has too few replicas.
+    pub(super) fn current(&self, image: &Image, topic: &str, partition: i32) -> Option<&VisibleOffset> {
         let entries = self.by_topic.get(topic)?;
         let entry = &entries[entries.binary_search_by_key(&partition, |entry| entry.partition).ok()?];
-        (entry.at >= self.inherited_below(image, topic)).then(|| entry.committed())
+        (entry.at >= self.inherited_below(image, topic)).then_some(entry)
     }
 
     /// Like [`Offsets::all`], but only the offsets that [`Offsets::get_current`] returns.
@@ -276,7 +311,7 @@ impl Offsets {
         self.by_topic.iter().flat_map(move |(topic, entries)| {
             let below = self.inherited_below(image, topic);
             let current = entries.iter().filter(move |entry| entry.at >= below);
-            current.map(move |entry| (topic, entry.partition, entry.committed()))
+            current.map(move |entry| (topic, entry.partition, entry.continued(image, topic)))
         })
     }
 
@@ -303,7 +338,7 @@ impl Offsets {
     /// Like [`Offsets::all_current`], but a share group's start offsets count as committed.
     pub(crate) fn all_with_starts(&self, image: &Image) -> impl Iterator<Item = (Arc<str>, i32, Committed)> {
         let added = self.shares.added_partitions(image).into_iter().map(|id| (id, Offset::ZERO, Vec::new()));
-        let starts = self.shares.starts().chain(added).filter_map(|(id, start, _)| {
+        let starts = self.shares.starts(image).chain(added).filter_map(|(id, start, _)| {
             let committed = Committed { offset: start.0, leader_epoch: -1, ..Committed::default() };
             Some((Arc::<str>::from(image.topic(id.topic)?.name.as_str()), id.partition, committed))
         });
@@ -312,11 +347,9 @@ impl Offsets {
         self.all_current(image).map(|(topic, partition, committed)| (topic.clone(), partition, committed)).chain(starts)
     }
 
-    /// Returns the visible offsets without metadata, by topic and partition.
-    pub(crate) fn positions(&self) -> impl Iterator<Item = (&Arc<str>, i32, i64)> {
-        self.by_topic
-            .iter()
-            .flat_map(|(topic, entries)| entries.iter().map(move |entry| (topic, entry.partition, entry.offset)))
+    /// Returns the topics that have visible offsets.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.by_topic.keys()
     }
 
     /// Returns the number of visible offsets.
@@ -453,7 +486,7 @@ mod tests {
 
     #[test]
     fn an_entry_stays_small_and_metadata_is_shared() {
-        assert_eq!(size_of::<VisibleOffset>(), 40);
+        assert_eq!(size_of::<VisibleOffset>(), 48);
         let mut offsets = Offsets::default();
         let with = |metadata: &str| Committed { offset: 1, metadata: metadata.into(), ..Committed::default() };
         for partition in [3, 1, 2, 0] {

@@ -141,7 +141,7 @@ impl GroupRuntime {
 
     fn end_if_unused(&self, partition: &Arc<OffsetsPartition>, handle: &Arc<GroupHandle>, until_ms: i64) -> bool {
         let is_due = |state: &GroupState| {
-            state.offsets.is_empty()
+            self.has_nothing_to_keep(partition, &handle.group, state)
                 && state.machine.is_empty()
                 && match self.activity(handle, state) {
                     GroupActivity::Empty { since_ms: Some(since_ms) } => since_ms <= until_ms,

@@ -74,7 +74,7 @@ impl Coordinator {
                 return Err(GroupError::UnknownTopicOrPartition);
             }
             let (metadata, commit_ms) = (metadata.into(), clock::wall_ms());
-            let committed = Committed { offset, leader_epoch: -1, metadata, commit_ms, expire_ms: None };
+            let committed = Committed { offset, leader_epoch: -1, metadata, commit_ms, ..Committed::default() };
             commit.offsets.push(OffsetWrite { topic: topic.clone(), partition, committed });
         }
         self.commit_offsets(commit).await

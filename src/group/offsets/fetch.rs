@@ -1,12 +1,14 @@
 //! Handles OffsetFetch.
 
 use super::records::{OffsetKey, OffsetRecord};
-use super::requests::{FetchedOffsets, WantedOffsets};
+use super::requests::{Committed, FallbackOffsets, FetchedOffsets, WantedOffsets};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
+use crate::log_ends::Question;
+use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_platform::clock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Coordinator {
     /// Waits until the group's offsets may be fetched. `is_leader` proves through the controller that this broker has
@@ -49,6 +51,27 @@ impl Coordinator {
         }
     }
 
+    /// Returns the log starts of the `wanted` partitions, if the group may have lost commits. With a missing offset, or an
+    /// old one below the start, a consumer with `auto.offset.reset=latest` would skip all waiting records.
+    pub async fn fallback_offsets(
+        &self,
+        group: &str,
+        wanted: impl FnOnce() -> Vec<TopicPartition>,
+    ) -> Result<FallbackOffsets, GroupError> {
+        if !self.runtime.has_lost_progress(&*self.runtime.partition_of(group)?, group) {
+            return Ok(FallbackOffsets::new());
+        }
+        let (image, wanted) = (self.runtime.image(), BTreeSet::from_iter(wanted()));
+        let ends = self.log_ends(wanted.iter().copied().map(Question::of).collect()).await;
+        // A partition that has lost all replicas begins again at 0. It must not hold up the consumer's other ones.
+        let is_lost = |id: TopicPartition| {
+            !image.tiers.partitions.contains_key(&id)
+                && image.partition(id).is_some_and(|it| it.isr.is_empty() && it.elr.is_empty())
+        };
+        let start = |id| ends.get(&id).map(|ends| ends.log_start).or(is_lost(id).then_some(Offset::ZERO));
+        Ok(wanted.into_iter().map(|id| (id, start(id))).collect())
+    }
+
     /// Returns committed offsets. With `require_stable`, a partition gives an error instead of the older offset while
     /// a commit waits for its replication, or for the end of its transaction.
     pub fn fetch_offsets(
@@ -57,27 +80,57 @@ impl Coordinator {
         wanted: WantedOffsets<'_>,
         require_stable: bool,
     ) -> Result<FetchedOffsets, GroupError> {
+        self.fetch_offsets_or(group, wanted, require_stable, &FallbackOffsets::new())
+    }
+
+    /// Like [`Coordinator::fetch_offsets`], with the result of [`Coordinator::fallback_offsets`].
+    pub fn fetch_offsets_or(
+        &self,
+        group: &str,
+        wanted: WantedOffsets<'_>,
+        require_stable: bool,
+        fallbacks: &FallbackOffsets,
+    ) -> Result<FetchedOffsets, GroupError> {
         let found = self.find(group)?;
-        let state = found.as_ref().map(|(_, handle)| handle.lock());
+        let mut state = found.as_ref().map(|(_, handle)| handle.lock());
         let (offsets, image) = (state.as_ref().map(|state| &state.offsets), self.runtime.image());
         let fetch = |topic: &str, partition: i32| {
-            if require_stable && offsets.is_some_and(|offsets| offsets.is_pending(topic, partition)) {
-                return (partition, Err(GroupError::UnstableOffset));
+            let Some(offsets) = offsets else { return Ok(None) };
+            if (require_stable && offsets.is_pending(topic, partition)) || offsets.awaits_fork(&image, topic, partition)
+            {
+                return Err(GroupError::UnstableOffset);
             }
-            (partition, Ok(offsets.and_then(|offsets| offsets.get_current(&image, topic, partition))))
-        };
-        Ok(match wanted {
-            Some(wanted) => wanted
-                .iter()
-                .map(|(topic, partitions)| (topic.clone(), partitions.iter().map(|p| fetch(topic, *p)).collect()))
-                .collect(),
-            None => {
-                let mut all: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-                for (topic, partition, _) in offsets.into_iter().flat_map(|offsets| offsets.all_current(&image)) {
-                    all.entry(topic).or_default().push(fetch(topic, partition));
+            let fallback =
+                image.topic_ids.get(topic).and_then(|id| fallbacks.get(&TopicPartition::new(*id, partition)));
+            match (offsets.get_current(&image, topic, partition), fallback) {
+                (None, Some(None)) => Err(GroupError::UnstableOffset),
+                (stored, Some(Some(start))) if stored.as_ref().is_none_or(|stored| stored.offset < start.0) => {
+                    Ok(Some(Committed { offset: start.0, leader_epoch: -1, ..stored.unwrap_or_default() }))
                 }
-                all.into_iter().map(|(topic, partitions)| (topic.to_string(), partitions)).collect()
+                (stored, _) => Ok(stored),
             }
-        })
+        };
+        let Some(wanted) = wanted else {
+            let mut all: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+            for (topic, partition, _) in offsets.into_iter().flat_map(|offsets| offsets.all_current(&image)) {
+                all.entry(topic).or_default().push((partition, fetch(topic, partition)));
+            }
+            return Ok(all.into_iter().map(|(topic, partitions)| (topic.to_string(), partitions)).collect());
+        };
+        let fetched: FetchedOffsets = wanted
+            .iter()
+            .map(|(topic, partitions)| (topic.clone(), partitions.iter().map(|p| (*p, fetch(topic, *p))).collect()))
+            .collect();
+        for (topic, partitions) in &fetched {
+            for (partition, outcome) in partitions {
+                match (outcome, &mut state) {
+                    // Only a client that asks for stable offsets knows that error.
+                    (Err(_), _) if !require_stable => return Err(GroupError::Loading),
+                    (Ok(Some(_)), Some(state)) => state.offsets.note_fetched(&image, topic, *partition),
+                    _ => {}
+                }
+            }
+        }
+        Ok(fetched)
     }
 }

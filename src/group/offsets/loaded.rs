@@ -1,6 +1,5 @@
 //! Rebuilds the offsets of all groups from the records of their partition. Reads nothing itself.
 
-use super::caps::PositionCaps;
 use super::committed::Offsets;
 use super::group_record;
 use super::records::{self, Entry, KeyRead, OffsetKey, OffsetRecord, TransactionEnd};
@@ -8,6 +7,7 @@ use crate::error::OffsetRecordError;
 use crate::names::Names;
 use crate::share::records::{self as share_records, StateKey};
 use highwater_ids::{Offset, ProducerId, TopicPartition};
+use highwater_metadata::image::Image;
 use highwater_metadata::raft::types::digest;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -46,6 +46,20 @@ pub(crate) enum Published {
     Removed,
 }
 
+/// The metadata by which a load judges the records.
+#[derive(Debug)]
+pub(crate) struct LoadContext {
+    pub image: Arc<Image>,
+    /// The offsets partition.
+    pub log: TopicPartition,
+}
+
+impl Default for LoadContext {
+    fn default() -> LoadContext {
+        LoadContext { image: Arc::default(), log: TopicPartition::new(Default::default(), 0) }
+    }
+}
+
 /// All offsets of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct LoadedOffsets {
@@ -54,7 +68,9 @@ pub(crate) struct LoadedOffsets {
     pub published: BTreeMap<String, Published>,
     /// The log is read up to this offset.
     pub end: Offset,
-    pub caps: PositionCaps,
+    pub context: LoadContext,
+    /// The end of the last damaged records that were skipped.
+    pub skipped_end: Option<Offset>,
     /// The newest patch in each slot of a share state. The log may have thousands more, which compaction would remove.
     pub patches: BTreeMap<(String, TopicPartition), BTreeMap<u32, StoredPatch>>,
 }
@@ -71,9 +87,9 @@ impl LoadedOffsets {
         names: &Names,
     ) -> Result<Option<Offset>, OffsetRecordError> {
         // Most records are for the same topic as the record before.
-        let mut topic: Arc<str> = Arc::default();
+        let (mut topic, mut topic_id) = (Arc::<str>::default(), None);
         records::visit_chunk(chunk, skipped, |entry| {
-            let (at, KeyRead { group, topic: name, partition }, value, producer) = match entry {
+            let (at, KeyRead { group, topic: name, partition }, mut value, producer) = match entry {
                 Entry::Marker(end) => return self.end_transaction(&end),
                 // The batch that contains the log start may begin before it.
                 Entry::Offset { at, .. } | Entry::Other { at, .. } if at < from => return,
@@ -83,7 +99,6 @@ impl LoadedOffsets {
                 }
                 Entry::Offset { at, key, value, producer } => (at, key, value, producer),
             };
-            let value = value.map(|committed| self.caps.offset(at, name, partition, committed));
             // The tombstone without a topic is a proof of leadership, and belongs to no group.
             if value.is_none() && !name.is_empty() && !self.published.contains_key(group) {
                 self.published.insert(group.to_string(), Published::Offsets);
@@ -94,7 +109,15 @@ impl LoadedOffsets {
                 None => self.groups.entry(group.to_string()).or_default(),
             };
             if *topic != *name {
-                topic = names.share(name);
+                (topic, topic_id) = (names.share(name), self.context.image.topic_ids.get(name).copied());
+            }
+            if let Some((committed, id)) = value.as_mut().zip(topic_id) {
+                let (LoadContext { image, log }, stamp) = (&self.context, &mut committed.stamp);
+                match stamp.topic {
+                    None => stamp.epoch = image.assumed_epoch(TopicPartition::new(id, partition), (*log, at)),
+                    Some(stamped) if stamped != id => offsets.note_former_topic(&topic, at),
+                    Some(_) => {}
+                }
             }
             if let Some(producer) = producer {
                 let key = OffsetKey { group: group.into(), topic: topic.clone(), partition };
@@ -129,7 +152,7 @@ impl LoadedOffsets {
         }
         let state = value.map(|value| share_records::decode_value(value, None)).transpose()?;
         self.patches.remove(&id);
-        let state = state.map(|state| self.caps.share_state(at, partition, state));
+        let state = state.map(|state| state.continued(partition, &self.context.image));
         let offsets = match self.groups.get_mut(group) {
             Some(offsets) => offsets,
             None => self.groups.entry(group.to_string()).or_default(),
@@ -141,14 +164,14 @@ impl LoadedOffsets {
         Ok(())
     }
 
-    /// Ends the load.
+    /// Ends the load. Each record follows the forks by itself, because a patch of release 0.5 may build on lost runs.
     pub(crate) fn apply_patches(&mut self) {
         for ((group, partition), slots) in std::mem::take(&mut self.patches) {
             let Some(Offsets { shares, .. }) = self.groups.get_mut(&group) else { continue };
             for (at, value) in BTreeMap::from_iter(slots.into_values()) {
                 let Some(before) = shares.all().get(&partition) else { break };
                 match share_records::decode_value(&value, Some(before)) {
-                    Ok(state) => shares.apply(partition, Some(self.caps.share_state(at, partition, state))),
+                    Ok(state) => shares.apply(partition, Some(state.continued(partition, &self.context.image))),
                     Err(error) => skipped(at, error),
                 }
             }

@@ -1,7 +1,6 @@
 //! One offsets partition as a coordinator uses it: append records and wait for them, or read them.
 
-use super::caps::PositionCaps;
-use super::loaded::LoadedOffsets;
+use super::loaded::{LoadContext, LoadedOffsets};
 use super::reading::{self, Markers};
 use super::records::{self, OffsetRecord, Pair};
 use crate::error::{GroupError, OffsetRecordError};
@@ -57,7 +56,7 @@ pub(crate) trait OffsetsLog: Send + Sync + 'static {
         self: Arc<Self>,
         epoch: LeaderEpoch,
         names: Arc<Names>,
-        caps: PositionCaps,
+        context: LoadContext,
     ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>>;
 }
 
@@ -97,9 +96,9 @@ impl OffsetsLog for Partition {
         self: Arc<Self>,
         epoch: LeaderEpoch,
         names: Arc<Names>,
-        caps: PositionCaps,
+        context: LoadContext,
     ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
-        Box::pin(reading::load(self, epoch, names, caps))
+        Box::pin(reading::load(self, epoch, names, context))
     }
 }
 

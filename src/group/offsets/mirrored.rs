@@ -51,7 +51,7 @@ impl Coordinator {
                 let is_old = copy.commit_ms.saturating_sub(present.commit_ms) > renewal_ms;
                 state.offsets.is_pending(&key.topic, key.partition) || if is_same { is_old } else { !only_missing }
             });
-            let write = (!has_run).then(|| self.runtime.write_commits(&partition, &handle, state, records));
+            let write = (!has_run).then(|| self.runtime.write_commits(&partition, &handle, state, false, records));
             (write.transpose(), Vec::new())
         });
         match begun? {
@@ -83,7 +83,7 @@ impl Coordinator {
                     let mut state = handle.lock();
                     let records = self.renewals(&handle.group, &state, is_chosen);
                     if !records.is_empty() {
-                        let write = self.runtime.write_commits(&partition, handle, &mut state, records)?;
+                        let write = self.runtime.write_commits(&partition, handle, &mut state, false, records)?;
                         writes.push(self.runtime.wait_for_write(write));
                     }
                 }

@@ -1,18 +1,17 @@
 //! Committed offsets: from a member's OffsetCommit to a record of `__consumer_offsets`, and back into memory.
 //!
 //! ```text
-//! OffsetCommit ─→ commit ─→ tombstones, for offsets of a former topic ─→ writes ─→ log (acks=all) ─→ committed
+//! OffsetCommit ─→ commit ─→ stamps ─→ tombstones, for offsets of a former topic ─→ writes ─→ log (acks=all) ─→ committed
 //! OffsetFetch ─→ fetch ─→ committed
 //! TxnOffsetCommit ─→ transactional ─→ log ─→ undecided
 //! a transaction's marker, in the log ─→ reading ─→ markers ─→ undecided ─→ committed
-//! a new coordinator ─→ reading: the whole partition ─→ records ─→ caps, after a recovery ─→ loaded ─→ committed
+//! a new coordinator ─→ reading: the whole partition ─→ records ─→ loaded ─→ committed
 //! a group's members, in the image ─→ publisher ─→ group_record ─→ log, for other programs
 //! ```
 //!
 //! Three files delete offsets: `deletion` on request (OffsetDelete), `expirer` when they expire (rules in `expiry`),
 //! and `tombstones` when their topic is deleted (search in `stale`).
 
-pub(super) mod caps;
 mod commit;
 pub(super) mod committed;
 mod deletion;
@@ -30,6 +29,7 @@ pub(super) mod reading;
 pub(super) mod records;
 pub mod requests;
 mod stale;
+mod stamps;
 mod tombstones;
 pub(crate) mod transactional;
 mod undecided;

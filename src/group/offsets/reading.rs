@@ -1,8 +1,7 @@
 //! Reads an offsets partition below its high watermark: all of it for a new coordinator, and later its new markers.
 
-use super::caps::PositionCaps;
 use super::committed::Offsets;
-use super::loaded::LoadedOffsets;
+use super::loaded::{LoadContext, LoadedOffsets};
 use super::records::{self, TransactionEnd};
 use crate::error::GroupError;
 use crate::names::Names;
@@ -17,10 +16,12 @@ pub(crate) async fn load(
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     names: Arc<Names>,
-    caps: PositionCaps,
+    context: LoadContext,
 ) -> Result<LoadedOffsets, GroupError> {
-    let loaded = LoadedOffsets { caps, ..LoadedOffsets::default() };
+    let loaded = LoadedOffsets { context, ..LoadedOffsets::default() };
     let mut loaded = replay(&partition, epoch, Load { names, loaded }).await?.loaded;
+    // Records below the start were deleted on purpose.
+    loaded.skipped_end.take_if(|end| *end <= partition.status().log_start);
     if !loaded.patches.is_empty() {
         let patched = threads::spawn_blocking(move || {
             loaded.apply_patches();
@@ -55,7 +56,7 @@ impl Replayed for Load {
 
     fn skip_to(&mut self, end: Offset) {
         self.loaded.end_transaction(&TransactionEnd::lost(end));
-        self.loaded.end = end;
+        (self.loaded.end, self.loaded.skipped_end) = (end, Some(end));
     }
 }
 

@@ -6,18 +6,22 @@
 //! Keys are written in version 1. Values are written in version 3, or in version 1 if the client gave an expiry time;
 //! versions 0 to 4 are read. A record without a value is a tombstone. Strings have a 2-byte length, and integers are
 //! big-endian.
+//!
+//! From feature level 6 on, a header of the record holds the topic's id (16 bytes) and an epoch (4). The value stays as
+//! it is, because programs such as Burrow read it.
 
-use super::requests::Committed;
+use super::requests::{Committed, Stamp};
 use crate::error::OffsetRecordError;
 use bytes::Bytes;
-use highwater_ids::{Offset, ProducerEpoch, ProducerId};
+use highwater_ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId};
 use highwater_records::batch::{BatchAt, BatchHeader, batches};
 use highwater_records::builder::BatchBuilder;
 use highwater_records::control::{self, Outcome};
 use highwater_records::error::RecordError;
-use highwater_records::record::Records;
+use highwater_records::record::{Record, Records};
 use highwater_records::validate::ValidBatches;
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// A commit record is a few hundred bytes, so a batch that a broker wrote is never near this size.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
@@ -81,6 +85,8 @@ impl TransactionEnd {
 }
 
 const KEY_VERSION: i16 = 1;
+const STAMP_HEADER: &str = "stamp";
+const STAMP_BYTES: usize = 20;
 const VALUE_VERSION: i16 = 3;
 /// The only version with an expiry time. It has no leader epoch.
 const VALUE_VERSION_EXPIRING: i16 = 1;
@@ -135,7 +141,21 @@ pub fn decode_value(bytes: &[u8]) -> Result<Committed, OffsetRecordError> {
     // −1 is Kafka's default, and means none.
     let expire_ms = if version == VALUE_VERSION_EXPIRING { Some(reader.int64()?).filter(|at| *at >= 0) } else { None };
     let metadata = if metadata.is_empty() { Arc::default() } else { metadata.into() };
-    Ok(Committed { offset, leader_epoch, metadata, commit_ms, expire_ms })
+    Ok(Committed { offset, leader_epoch, metadata, commit_ms, expire_ms, stamp: Stamp::default() })
+}
+
+fn encode_stamp(committed: &Committed) -> Option<[u8; STAMP_BYTES]> {
+    let mut bytes = [0; STAMP_BYTES];
+    let (topic, epoch) = bytes.split_at_mut(size_of::<Uuid>());
+    topic.copy_from_slice(committed.stamp.topic?.0.as_bytes());
+    epoch.copy_from_slice(&committed.stamp.epoch.0.to_be_bytes());
+    Some(bytes)
+}
+
+fn decode_stamp(record: &Record<'_>) -> Option<Stamp> {
+    let mut reader = Reader::new(record.headers().find(|(key, _)| *key == STAMP_HEADER)?.1?);
+    let topic = TopicId(Uuid::from_bytes(reader.array().ok()?));
+    Some(Stamp { topic: Some(topic), epoch: LeaderEpoch(reader.int32().ok()?) })
 }
 
 /// Encodes records as batches that are ready to append. Each has at least one record, and about `batch_bytes_max` at
@@ -146,8 +166,10 @@ pub(crate) fn encode_batches(
     now_ms: i64,
     batch_bytes_max: usize,
 ) -> Result<ValidBatches, OffsetRecordError> {
-    let pairs = records.iter().map(|record| (record.key.encode(), record.value.as_ref().map(encode_value)));
-    batches_of(pairs, producer, now_ms, batch_bytes_max)
+    let encoded = records.iter().map(|OffsetRecord { key, value }| {
+        ((key.encode(), value.as_ref().map(encode_value)), value.as_ref().and_then(encode_stamp))
+    });
+    build_batches(encoded, producer, now_ms, batch_bytes_max)
 }
 
 /// Like [`encode_batches`], for records that are encoded already.
@@ -157,18 +179,28 @@ pub(crate) fn batches_of(
     now_ms: i64,
     batch_bytes_max: usize,
 ) -> Result<ValidBatches, OffsetRecordError> {
+    build_batches(records.into_iter().map(|pair| (pair, None)), producer, now_ms, batch_bytes_max)
+}
+
+fn build_batches(
+    records: impl Iterator<Item = StampedPair>,
+    producer: Option<(ProducerId, ProducerEpoch)>,
+    now_ms: i64,
+    batch_bytes_max: usize,
+) -> Result<ValidBatches, OffsetRecordError> {
     let mut all = Vec::new();
     let mut pairs = Vec::new();
     let mut size = 0;
-    for pair in records {
-        let pair_bytes = pair.0.len() + pair.1.as_ref().map_or(0, Vec::len);
+    for (pair, stamp) in records {
+        let pair_bytes =
+            pair.0.len() + pair.1.as_ref().map_or(0, Vec::len) + stamp.map_or(0, |_| STAMP_HEADER.len() + STAMP_BYTES);
         if size + pair_bytes > batch_bytes_max && !pairs.is_empty() {
             all.extend_from_slice(&build_batch(&pairs, producer, now_ms)?);
             pairs.clear();
             size = 0;
         }
         size += pair_bytes;
-        pairs.push(pair);
+        pairs.push((pair, stamp));
     }
     if !pairs.is_empty() {
         all.extend_from_slice(&build_batch(&pairs, producer, now_ms)?);
@@ -205,7 +237,11 @@ pub(crate) fn visit_chunk(
         };
         for record in records {
             match decode_pair(record.key, record.value) {
-                Ok(Some((key, value))) => visit(Entry::Offset { at: record.offset, key, value, producer }),
+                Ok(Some((key, value))) => {
+                    let value =
+                        value.map(|value| Committed { stamp: decode_stamp(&record).unwrap_or_default(), ..value });
+                    visit(Entry::Offset { at: record.offset, key, value, producer })
+                }
                 Ok(None) => {
                     visit(Entry::Other { at: record.offset, key: record.key.unwrap_or_default(), value: record.value })
                 }
@@ -250,9 +286,10 @@ fn decode_pair<'a>(key: Option<&'a [u8]>, value: Option<&[u8]>) -> Result<Option
 
 /// An encoded key and value.
 pub(crate) type Pair = (Vec<u8>, Option<Vec<u8>>);
+type StampedPair = (Pair, Option<[u8; STAMP_BYTES]>);
 
 fn build_batch(
-    pairs: &[Pair],
+    pairs: &[StampedPair],
     producer: Option<(ProducerId, ProducerEpoch)>,
     now_ms: i64,
 ) -> Result<Bytes, RecordError> {
@@ -261,8 +298,9 @@ fn build_batch(
         Some((id, epoch)) => BatchBuilder::new().producer(id, epoch, -1).transactional(),
         None => BatchBuilder::new(),
     };
-    for (key, value) in pairs {
-        batch.append(now_ms, Some(key), value.as_deref(), &[]);
+    for ((key, value), stamp) in pairs {
+        let header = stamp.as_ref().map(|stamp| (STAMP_HEADER, Some(&stamp[..])));
+        batch.append(now_ms, Some(key), value.as_deref(), header.as_slice());
     }
     batch.build()
 }
@@ -343,7 +381,13 @@ mod tests {
     }
 
     fn committed() -> Committed {
-        Committed { offset: 258, leader_epoch: 5, metadata: "m".into(), commit_ms: 0x0102_0304_0506, expire_ms: None }
+        Committed {
+            offset: 258,
+            leader_epoch: 5,
+            metadata: "m".into(),
+            commit_ms: 0x0102_0304_0506,
+            ..Committed::default()
+        }
     }
 
     #[test]
@@ -422,7 +466,8 @@ mod tests {
                 let bytes = OffsetKey { group: group.as_str().into(), topic: topic.as_str().into(), partition }.encode();
                 prop_assert_eq!(decode_key(&bytes), Ok(Some(KeyRead { group: &group, topic: &topic, partition })));
                 let leader_epoch = if expire_ms.is_some() { -1 } else { leader_epoch };
-                let value = Committed { offset, leader_epoch, metadata: metadata.into(), commit_ms, expire_ms };
+                let (metadata, stamp) = (metadata.into(), Stamp::default());
+                let value = Committed { offset, leader_epoch, metadata, commit_ms, expire_ms, stamp };
                 prop_assert_eq!(decode_value(&encode_value(&value)), Ok(value));
             }
 

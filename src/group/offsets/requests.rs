@@ -1,6 +1,8 @@
 //! The requests about committed offsets, and the answers to them.
 
 use crate::error::GroupError;
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An OffsetCommit or TxnOffsetCommit request, after its topics and metadata were checked.
@@ -44,7 +46,20 @@ pub struct Committed {
     /// When the offset expires, if the client gave a retention time (OffsetCommit versions 2 to 4). Otherwise
     /// `offsets.retention.minutes` applies.
     pub expire_ms: Option<i64>,
+    /// The coordinator sets it in a commit. A fetched offset has none.
+    pub stamp: Stamp,
 }
+
+/// Tells which records a committed offset is about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// `None` below feature level 6, where the stamp is only in memory.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+/// The log starts that stand in for offsets which a group may have lost; `None` where the leader did not respond.
+pub type FallbackOffsets = BTreeMap<TopicPartition, Option<Offset>>;
 
 /// The offsets that a fetch asks for: partitions by topic, or `None` for all offsets of the group.
 pub type WantedOffsets<'a> = Option<&'a [(String, Vec<i32>)]>;

@@ -1,6 +1,6 @@
 //! Finds the offsets of former topics, so that tombstones can be written for them.
 //!
-//! The log knows topics by name only, and a name may pass to another topic. So the id of the topic is kept for each
+//! The keys name topics by name only, and a name may pass to another topic. So the id of the topic is kept for each
 //! name. When the topic changes, all offsets below the present end of the log belong to the former topic.
 
 use super::committed::{Offsets, Origin};
@@ -12,9 +12,16 @@ use std::sync::Arc;
 impl Offsets {
     /// Assigns the loaded offsets to the topics that have these names.
     pub(crate) fn set_topics(&mut self, topics: impl Fn(&str) -> Option<TopicId>) {
+        let loaded = std::mem::take(&mut self.origins);
         for name in self.by_topic.keys().chain(self.pending.keys()) {
-            self.origins.insert(name.clone(), Origin::of(topics(name)));
+            let stale_below = loaded.get(name).map_or(Offset::ZERO, |origin| origin.stale_below);
+            self.origins.insert(name.clone(), Origin { topic: topics(name), stale_below });
         }
+    }
+
+    /// Notes during a load that the record at `at` has the id of a former topic. So have all before it under this name.
+    pub(super) fn note_former_topic(&mut self, name: &Arc<str>, at: Offset) {
+        self.origins.insert(name.clone(), Origin { topic: None, stale_below: at + 1 });
     }
 
     /// Returns tombstones for offsets of topics that no longer have their names. If a name has passed to another topic

@@ -5,6 +5,7 @@
 //! replicated are written again until no offset of a deleted topic is left.
 
 use super::records::OffsetRecord;
+use super::stamps::CommitSender;
 use crate::error::GroupError;
 use crate::handle::{GroupHandle, GroupState};
 use crate::offsets_partition::OffsetsPartition;
@@ -83,23 +84,27 @@ impl GroupRuntime {
         partition: &Arc<OffsetsPartition>,
         handle: &Arc<GroupHandle>,
         state: &mut GroupState,
-        commits: Vec<OffsetRecord>,
+        is_member: bool,
+        mut commits: Vec<OffsetRecord>,
     ) -> Result<oneshot::Receiver<Result<(), GroupError>>, GroupError> {
         self.admit_offsets(&state.offsets, &commits, false)?;
         state.used_ms = clock::wall_ms();
-        let mut records = self.tombstones_before(partition, state, &commits);
+        let mut records = self.prepare_commits(partition, state, &handle.group, is_member, &mut commits);
         records.extend(commits);
         self.write_offsets(partition, handle, state, records)
     }
 
-    /// Returns the tombstones that must be appended before these commits.
-    pub(super) fn tombstones_before(
+    /// Stamps the commits, and returns the tombstones that must be appended before them.
+    pub(super) fn prepare_commits(
         &self,
         partition: &OffsetsPartition,
         state: &mut GroupState,
-        commits: &[OffsetRecord],
+        group: &str,
+        is_member: bool,
+        commits: &mut [OffsetRecord],
     ) -> Vec<OffsetRecord> {
-        let image = self.image();
+        let (image, has_lost_progress) = (self.image(), self.has_lost_progress(partition, group));
+        state.offsets.stamp(commits, CommitSender { is_member, has_lost_progress }, &image);
         let mut records = Vec::new();
         let names: BTreeSet<_> = commits.iter().map(|record| (&record.key.topic, &record.key.group)).collect();
         for (name, group) in names {

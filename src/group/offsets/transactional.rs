@@ -54,7 +54,7 @@ impl Coordinator {
         let records = self.records_of(commit);
         let written = self.runtime.with_group(partition, &handle, |state, _| {
             let allowed = state.machine.check_transactional_commit(commit);
-            (allowed.and_then(|()| self.write_in(&place, &handle, state, records)), Vec::new())
+            (allowed.and_then(|()| self.write_in(&place, &handle, state, commit, records)), Vec::new())
         })?;
         // The offsets stay pending even if this wait fails: they are in the log, and only the marker decides.
         let replicated = tokio::time::timeout(self.runtime.settings.commit_timeout, written.replicated).await;
@@ -66,12 +66,14 @@ impl Coordinator {
         TransactionPlace { partition, transaction }: &TransactionPlace,
         handle: &Arc<GroupHandle>,
         state: &mut GroupState,
-        records: Vec<OffsetRecord>,
+        commit: &OffsetCommit,
+        mut records: Vec<OffsetRecord>,
     ) -> Result<PendingAppend, GroupError> {
         self.runtime.admit_offsets(&state.offsets, &records, true)?;
         state.used_ms = clock::wall_ms();
         // These tombstones are no part of the transaction, because an abort must not bring the old offsets back.
-        let tombstones = self.runtime.tombstones_before(partition, state, &records);
+        let tombstones =
+            self.runtime.prepare_commits(partition, state, &commit.group, commit.names_member(), &mut records);
         let _replicated_before_the_commits = self.runtime.write_offsets(partition, handle, state, tombstones)?;
         let group = handle.group.as_str().into();
         let mut open = partition.transactions.lock();

@@ -38,9 +38,10 @@ impl Coordinator {
                 {
                     return Ok(None);
                 }
+                let present = present.map(|present| present.clone().continued(id, &image));
                 if present.is_none_or(|it| !only_missing && (it.start != start || !it.runs.is_empty())) {
-                    let count = partition_count(&image, id)?;
-                    states.reset(id, count, (start, fresh_state_epoch(&partition)), &mut changes);
+                    partition_count(&image, id)?;
+                    states.reset(id, &image, (start, fresh_state_epoch(&partition)), &mut changes);
                 }
             }
             // Without `only_missing` an earlier write may have failed, and an empty append waits behind it.

@@ -33,6 +33,7 @@ impl Coordinator {
     ) -> Result<Vec<Result<PartitionState, GroupError>>, GroupError> {
         self.change_states(group, |partition, states, changes| {
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(partition));
+            let has_lost_progress = self.runtime.has_lost_progress(partition, group);
             let read = wanted.iter().map(|&(id, leader_epoch)| {
                 let count = partition_count(&image, id)?;
                 // A topic that does not fit must not hold up the group's other topics.
@@ -40,7 +41,7 @@ impl Coordinator {
                     let added = changes.len() + if states.has_topic(id.topic) { 1 } else { count };
                     self.runtime.admit_share_states(partition, group, states, added)?;
                 }
-                states.read(id, count, (leader_epoch, state_epoch), changes)
+                states.read(id, &image, (leader_epoch, state_epoch), has_lost_progress, changes)
             });
             read.collect()
         })
@@ -82,7 +83,8 @@ impl Coordinator {
         let (_, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
         let state = handle.lock();
         check_share_group(&state)?;
-        Ok(state.offsets.shares.all().iter().map(|(partition, state)| (*partition, state.clone())).collect())
+        let image = self.runtime.image();
+        Ok(state.offsets.shares.all().iter().map(|(id, state)| (*id, state.clone().continued(*id, &image))).collect())
     }
 
     /// Moves the start offsets of an empty group, all or none. Creates the group if it is missing. After a negative
@@ -107,9 +109,9 @@ impl Coordinator {
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(&partition));
             let mut changes = StateChanges::new();
             for (id, start) in starts {
-                let count = partition_count(&image, id)?;
+                partition_count(&image, id)?;
                 let state_epoch = epoch_of_mirror_reset(&image, id.topic).unwrap_or(state_epoch);
-                state.offsets.shares.reset(id, count, (start.max(NO_START), state_epoch), &mut changes);
+                state.offsets.shares.reset(id, &image, (start.max(NO_START), state_epoch), &mut changes);
             }
             self.runtime.check_letters(group, &state.offsets.shares, &changes, letters)?;
             self.runtime.append_share_states(&partition, group, state, changes)

@@ -9,9 +9,10 @@ use crate::lag::unconsumed;
 use crate::small_map::SmallMap;
 use highwater_config::share::DEFERRED_RECORDS_MAX;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::patch::{ALL_OFFSETS, StoredRuns};
-use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun, redrive};
+use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun, from_steps, redrive, to_steps};
 use highwater_proto::metadata::{RedriveJob, ShareExtras, Sweep};
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +29,7 @@ const RUN_BYTES: usize = 2 * size_of::<(Offset, StoredRun)>();
 pub struct PartitionState {
     /// Changes with each read and reset. A write must carry the present one.
     pub state_epoch: i32,
-    /// The epoch of the last leader that read the state.
+    /// The epoch of the last leader that read the state. The offsets are valid in this epoch.
     pub leader_epoch: LeaderEpoch,
     /// The number of the last write in this state epoch.
     pub sequence: u64,
@@ -46,6 +47,25 @@ pub struct PartitionState {
 impl PartitionState {
     fn at(start: Offset, state_epoch: i32) -> PartitionState {
         PartitionState { state_epoch, leader_epoch: LeaderEpoch::NONE, start, ..PartitionState::default() }
+    }
+
+    /// Returns a position above all offsets of the state.
+    fn end(&self, partition: TopicPartition) -> Position {
+        Position { partition, epoch: self.leader_epoch, offset: ALL_OFFSETS.end }
+    }
+
+    /// Returns the state without the records that were lost, because new ones get their offsets.
+    pub(crate) fn continued(mut self, partition: TopicPartition, image: &Image) -> PartitionState {
+        let end = image.continued(self.end(partition));
+        if end < ALL_OFFSETS.end {
+            self.start = self.start.min(end);
+            self.runs.remove(end..ALL_OFFSETS.end);
+            self.extras.read_end = self.extras.read_end.min(end.0);
+            if let Some(step) = &mut self.extras.letters {
+                step.offsets = to_steps(from_steps(&step.offsets).filter(|offset| *offset < end.0));
+            }
+        }
+        self
     }
 
     fn heap_bytes(&self) -> usize {
@@ -118,9 +138,12 @@ impl ShareStates {
     }
 
     /// Returns the start offsets that are chosen, with the finished records above each.
-    pub(crate) fn starts(&self) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> + '_ {
+    pub(crate) fn starts(&self, image: &Image) -> impl Iterator<Item = (TopicPartition, Offset, Vec<Range<Offset>>)> {
         let begun = self.states.iter().filter(|(_, state)| state.start != NO_START);
-        begun.map(|(partition, state)| (*partition, state.start, state.finished()))
+        begun.map(move |(partition, state)| {
+            let state = state.clone().continued(*partition, image);
+            (*partition, state.start, state.finished())
+        })
     }
 
     /// Returns the partitions that were added to the group's topics, and that no leader has read yet. They start at 0.
@@ -152,9 +175,9 @@ impl ShareStates {
             // The group began the topic, but its members left before they got to this partition.
             let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
             let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));
-            // The leader must see the shortened log before new records take the finished offsets.
-            let unclean_epoch = image.partition(*id).and_then(|partition| partition.unclean_epoch);
-            let may_be_cut = is_read(state) && unclean_epoch.is_some_and(|epoch| epoch > state.leader_epoch);
+            // Below level 6 only the leader can see the shortened log, until new records take the finished offsets.
+            let may_be_cut =
+                is_read(state) && image.forks(*id).last().is_some_and(|fork| fork.epoch > state.leader_epoch);
             // Stored locks run only from the load on, and only a leader reports deferred and blocked records.
             let has_new_leader = image.partition(*id).is_some_and(|it| it.leader_epoch > state.leader_epoch);
             let has_timers = has_new_leader && state.runs.iter().any(|run| run.time_ms != 0);
@@ -183,23 +206,34 @@ impl ShareStates {
         self.heap_bytes
     }
 
-    /// Gives the state to a leader, and fences all earlier writes by `state_epoch`. The topic has `count` partitions.
+    /// Gives the state to a leader, and fences all earlier writes by `state_epoch`. A group that
+    /// `has_lost_progress` begins at the oldest record, whatever `share.auto.offset.reset` says.
     pub(crate) fn read(
         &self,
         partition: TopicPartition,
-        count: usize,
+        image: &Image,
         (leader_epoch, state_epoch): (LeaderEpoch, i32),
+        has_lost_progress: bool,
         changes: &mut StateChanges,
     ) -> Result<PartitionState, GroupError> {
-        self.begin_topic(partition.topic, count, state_epoch, changes);
+        // The state is about to get the leader's epoch, so all forks up to that one must be known.
+        let is_behind = image.partition(partition).is_some_and(|known| known.leader_epoch < leader_epoch);
+        let continuity = self.states.get(&partition).map(|known| image.continuity(known.end(partition)));
+        let changed = match continuity {
+            Some(continuity) if is_behind || continuity == Continuity::Undecided => return Err(GroupError::Loading),
+            Some(Continuity::PartsAt(end)) => Some(end..ALL_OFFSETS.end),
+            _ => None,
+        };
+        self.begin_topic(partition.topic, image, state_epoch, changes);
         let known = match self.newest(partition, changes) {
             Some(known) if known.leader_epoch > leader_epoch => return Err(GroupError::FencedLeaderEpoch),
-            Some(known) => known.clone(),
+            Some(known) => known.clone().continued(partition, image),
             // The partition was added after the group began the topic, so all its records are new (KAFKA-20742).
             None => PartitionState::at(Offset::ZERO, state_epoch),
         };
-        let state = PartitionState { state_epoch, leader_epoch, sequence: 0, ..known };
-        note(changes, partition, state.clone(), Vec::new());
+        let start = if has_lost_progress { known.start.max(Offset::ZERO) } else { known.start };
+        let state = PartitionState { state_epoch, leader_epoch, sequence: 0, start, ..known };
+        note(changes, partition, state.clone(), Vec::from_iter(changed));
         Ok(state)
     }
 
@@ -241,20 +275,24 @@ impl ShareStates {
         }
     }
 
-    /// Moves a partition's start, and forgets its runs. The topic has `count` partitions.
+    /// Moves a partition's start, and forgets its runs.
     pub(crate) fn reset(
         &self,
         partition: TopicPartition,
-        count: usize,
+        image: &Image,
         (start, state_epoch): (Offset, i32),
         changes: &mut StateChanges,
     ) {
-        self.begin_topic(partition.topic, count, state_epoch, changes);
+        self.begin_topic(partition.topic, image, state_epoch, changes);
         let mut state = PartitionState::at(start, state_epoch);
         if let Some(known) = self.states.get(&partition) {
             // The letters that redrives have used stay used, and a redrive under way goes on.
             (state.leader_epoch, state.job) = (known.leader_epoch, known.job.clone());
             state.extras.redrive.clone_from(&known.extras.redrive);
+        }
+        // The new start is one of the present history, so no earlier fork may lower it.
+        if image.continuity(Position { offset: start, ..state.end(partition) }) != Continuity::Same {
+            state.leader_epoch = image.position(partition, start).map_or(state.leader_epoch, |present| present.epoch);
         }
         changes.insert(partition, NextState::whole(state));
     }
@@ -265,11 +303,12 @@ impl ShareStates {
     }
 
     /// Notes the partitions of a topic that is new to the group, so that partitions added later can be told from them.
-    fn begin_topic(&self, topic: TopicId, count: usize, state_epoch: i32, changes: &mut StateChanges) {
+    fn begin_topic(&self, topic: TopicId, image: &Image, state_epoch: i32, changes: &mut StateChanges) {
         if !self.has_topic(topic) && changes.range(partitions_of(topic)).next().is_none() {
             let unbegun = |number| {
                 (TopicPartition::new(topic, number), NextState::whole(PartitionState::at(NO_START, state_epoch)))
             };
+            let count = image.topic(topic).map_or(0, |topic| topic.partitions.len());
             changes.extend((0..).take(count).map(unbegun));
         }
     }

@@ -49,7 +49,7 @@ impl GroupRuntime {
             let (count, start) = (topic.partitions.len(), (Offset::ZERO, fresh_state_epoch(partition)));
             let mut changes = StateChanges::new();
             for number in (0..).take(count) {
-                state.offsets.shares.reset(TopicPartition::new(id, number), count, start, &mut changes);
+                state.offsets.shares.reset(TopicPartition::new(id, number), &image, start, &mut changes);
             }
             // One state is enough, because the other partitions then count as added later.
             if self.admit_share_states(partition, &handle.group, &state.offsets.shares, count).is_err() {

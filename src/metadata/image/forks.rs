@@ -22,14 +22,11 @@ impl Image {
         if self.partition(position.partition).is_none() {
             return Continuity::OtherTopic;
         }
-        let mut common_end = position.offset;
-        for fork in self.forks(position.partition).into_iter().filter(|fork| fork.epoch > position.epoch) {
-            match fork.offset {
-                Some(offset) => common_end = common_end.min(offset),
-                None if position.offset > Offset::ZERO && self.allows(Feature::Forks) => return Continuity::Undecided,
-                None => {}
-            }
+        let is_open = |fork: &Fork| fork.offset.is_none() && fork.epoch > position.epoch;
+        if position.offset > Offset::ZERO && self.history.of(position.partition).iter().any(is_open) {
+            return Continuity::Undecided;
         }
+        let common_end = self.continued(position);
         if common_end < position.offset { Continuity::PartsAt(common_end) } else { Continuity::Same }
     }
 
@@ -42,9 +39,15 @@ impl Image {
         }
     }
 
+    /// Returns the offset at which the holder of `position` goes on. It does not wait for an open fork.
+    pub fn continued(&self, position: Position) -> Offset {
+        let later = self.forks(position.partition).into_iter().filter(|fork| fork.epoch > position.epoch);
+        later.filter_map(|fork| fork.offset).fold(position.offset, Offset::min)
+    }
+
     /// Returns the forks of a partition, the oldest first.
     ///
-    /// Below level 6 these are the last four recoveries and the last unclean election, which stays open until that level.
+    /// Below level 6 these are the last four recoveries and the last unclean election, whose offset stays unknown.
     pub fn forks(&self, id: TopicPartition) -> Vec<Fork> {
         let (stored, unclean) = (self.history.of(id), self.partition(id).and_then(|state| state.unclean_epoch));
         let Some(unclean) = unclean.filter(|_| !self.allows(Feature::Forks)) else { return stored.to_vec() };
@@ -71,11 +74,12 @@ impl Image {
         }
     }
 
-    /// Stores the forks that are known below level 6. Called just before the level rises.
+    /// Stores the forks of recoveries when the level rises to 6. An earlier unclean election is left out, because nothing
+    /// tells which stored offsets are older than it.
     pub(super) fn store_earlier_forks(&mut self) {
         for (topic, state) in self.topics.clone() {
             for id in (0..).take(state.partitions.len()).map(|number| TopicPartition::new(topic, number)) {
-                for fork in self.forks(id) {
+                for fork in Vec::from_iter(self.forks_of_recoveries(id)) {
                     self.history.add(id, fork);
                 }
             }

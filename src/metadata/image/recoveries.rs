@@ -40,24 +40,13 @@ impl Image {
         is_history.then_some(Offset(recovered.end))
     }
 
-    /// Returns the highest position in `partition` that a record at offset `at` of the partition `log` may name. A record
-    /// from before a recovery may name offsets that were lost, and that now belong to other records.
-    pub fn position_max(&self, (log, at): (TopicPartition, Offset), partition: TopicPartition) -> Option<Offset> {
-        let later =
-            self.recoveries.all.iter().filter(|recovery| recovered(recovery, log).is_some_and(|log| at.0 < log.end));
-        later.filter_map(|recovery| recovered(recovery, partition)).map(|partition| Offset(partition.end)).min()
-    }
-
-    /// Returns an epoch for a position in `partition` that was stored without one, at offset `at` of the partition `log`.
-    /// It lies before the first recovery after that record. Returns `None` if there was no such recovery.
-    pub fn epoch_before_recovery(
-        &self,
-        (log, at): (TopicPartition, Offset),
-        partition: TopicPartition,
-    ) -> Option<LeaderEpoch> {
-        let mut later =
-            self.recoveries.all.iter().filter(|recovery| recovered(recovery, log).is_some_and(|log| at.0 < log.end));
-        later.find_map(|recovery| recovered(recovery, partition)).map(|it| LeaderEpoch(it.leader_epoch - 1))
+    /// Returns the epoch of a position in `partition` that was stored without one, at offset `at` of the partition `log`.
+    /// That happened below level 6, so the only forks before it are the recoveries whose logs lacked this record.
+    pub fn assumed_epoch(&self, partition: TopicPartition, (log, at): (TopicPartition, Offset)) -> LeaderEpoch {
+        let has_record = |recovery: &Recovery| recovered(recovery, log).is_some_and(|log| at.0 < log.end);
+        let earlier = self.recoveries.all.iter().take_while(|recovery| !has_record(recovery));
+        let epochs = earlier.filter_map(|recovery| recovered(recovery, partition)).map(|it| it.leader_epoch);
+        epochs.max().map_or(LeaderEpoch::NONE, LeaderEpoch)
     }
 
     /// Returns the epoch of the partition's last fork, unless that was a recovery which found its records complete.

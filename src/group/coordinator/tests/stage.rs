@@ -5,8 +5,7 @@ use crate::coordinator::{Coordinator, start_runtime};
 use crate::error::GroupError;
 use crate::lag_watch::LagWatch;
 use crate::names::Names;
-use crate::offsets::caps::PositionCaps;
-use crate::offsets::loaded::LoadedOffsets;
+use crate::offsets::loaded::{LoadContext, LoadedOffsets};
 use crate::offsets::log::{OffsetsLog, PendingAppend, Transaction};
 use crate::offsets::reading::Markers;
 use crate::offsets::records::{OffsetRecord, Pair};
@@ -232,7 +231,7 @@ impl OffsetsLog for FakeLog {
         self: Arc<Self>,
         _: LeaderEpoch,
         _: Arc<Names>,
-        _: PositionCaps,
+        _: LoadContext,
     ) -> BoxFuture<'static, Result<LoadedOffsets, GroupError>> {
         let mut loaded = LoadedOffsets::default();
         for (at, record) in (0..).zip(self.records.lock().iter().cloned()) {

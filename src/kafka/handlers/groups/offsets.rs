@@ -6,8 +6,8 @@ use crate::context::RequestContext;
 use crate::errors;
 use crate::repeated::{each_partition_once, first_of_each};
 use highwater_group::error::GroupError;
-use highwater_group::offsets::requests::{Committed, FetchedOffsets, OffsetCommit, OffsetWrite};
-use highwater_ids::TopicId;
+use highwater_group::offsets::requests::{Committed, FallbackOffsets, FetchedOffsets, OffsetCommit, OffsetWrite};
+use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -61,6 +61,7 @@ pub(crate) async fn commit(
                     metadata: metadata.into(),
                     commit_ms: now_ms,
                     expire_ms,
+                    ..Committed::default()
                 };
                 commit.offsets.push(OffsetWrite { topic, partition: wanted.partition_index, committed });
             }
@@ -144,7 +145,7 @@ pub(crate) async fn fetch(
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, Uuid::nil(), topic.partition_indexes)).collect());
-        let checked = check_fetch(context, &request.group_id, NO_MEMBER, stable).await;
+        let checked = check_fetch(context, &request.group_id, NO_MEMBER, &topics, stable).await;
         let _lease = context.services.groups.lease_response(fetched_bytes(context, &request.group_id, &topics)).await;
         let outcome = fetch_group(context, &request.group_id, checked, topics, stable);
         return single_response(context.version, outcome);
@@ -156,7 +157,7 @@ pub(crate) async fn fetch(
             topics.into_iter().map(|topic| (topic.name, topic.topic_id, topic.partition_indexes)).collect()
         });
         let member = (group.member_id.as_deref(), group.member_epoch);
-        let checked = check_fetch(context, &group.group_id, member, stable).await;
+        let checked = check_fetch(context, &group.group_id, member, &topics, stable).await;
         bytes += fetched_bytes(context, &group.group_id, &topics);
         groups.push((group.group_id, checked, topics));
     }
@@ -188,8 +189,9 @@ async fn check_fetch(
     context: &RequestContext,
     group: &str,
     (member, epoch): MemberEpoch<'_>,
+    asked: &Option<AskedTopics>,
     stable: bool,
-) -> Result<(), GroupError> {
+) -> Result<FallbackOffsets, GroupError> {
     let groups = &context.services.groups;
     let leadership = leadership_of(context, group);
     let is_leader = async {
@@ -200,22 +202,35 @@ async fn check_fetch(
         groups.wait_for_current_offsets(group, stable, is_leader).await?;
         groups.check_offset_fetch(group, member, epoch)
     };
-    unless_deposed(context, group, checked).await
+    unless_deposed(context, group, checked).await?;
+    groups.fallback_offsets(group, || asked_partitions(context, asked)).await
+}
+
+fn asked_partitions(context: &RequestContext, asked: &Option<AskedTopics>) -> Vec<TopicPartition> {
+    let (image, mut found) = (context.services.quorum.image(), Vec::new());
+    for (name, id, numbers) in asked.iter().flatten() {
+        let id =
+            if context.version < BY_ID { image.topic_by_name(name).map(|topic| topic.id) } else { Some(TopicId(*id)) };
+        let partitions = numbers.iter().filter_map(|number| Some(TopicPartition::new(id?, *number)));
+        found.extend(partitions.filter(|partition| image.partition(*partition).is_some()));
+    }
+    found
 }
 
 fn fetch_group(
     context: &RequestContext,
     group: &str,
-    checked: Result<(), GroupError>,
+    checked: Result<FallbackOffsets, GroupError>,
     asked: Option<AskedTopics>,
     stable: bool,
 ) -> GroupOutcome {
     let groups = &context.services.groups;
-    if let Err(error) = checked {
+    let fallbacks = match checked {
+        Ok(fallbacks) => fallbacks,
         // librdkafka, and Java before 3.9, do not ask again after COORDINATOR_NOT_AVAILABLE. Kafka avoids it too.
-        let error = if error == GroupError::NotAvailable { GroupError::NotCoordinator } else { error };
-        return Err((error, asked.unwrap_or_default()));
-    }
+        Err(GroupError::NotAvailable) => return Err((GroupError::NotCoordinator, asked.unwrap_or_default())),
+        Err(error) => return Err((error, asked.unwrap_or_default())),
+    };
     let image = context.services.quorum.image();
     let Some(mut asked) = asked else {
         let found = groups.fetch_offsets(group, None, stable).map_err(|error| (error, Vec::new()))?;
@@ -229,7 +244,7 @@ fn fetch_group(
         .zip(&asked)
         .filter_map(|(name, (.., partitions))| Some((name.as_ref().ok()?.clone(), partitions.clone())))
         .collect();
-    let mut found = match groups.fetch_offsets(group, Some(&wanted), stable) {
+    let mut found = match groups.fetch_offsets_or(group, Some(&wanted), stable, &fallbacks) {
         Ok(found) => found.into_iter(),
         Err(error) => return Err((error, asked)),
     };
@@ -355,7 +370,8 @@ mod tests {
     }
 
     fn fetched() -> Vec<FetchedTopic> {
-        let committed = Committed { offset: 5, leader_epoch: 3, metadata: "m".into(), commit_ms: 1, expire_ms: None };
+        let committed =
+            Committed { offset: 5, leader_epoch: 3, metadata: "m".into(), commit_ms: 1, ..Committed::default() };
         let partitions = vec![(0, Ok(Some(committed))), (1, Ok(None)), (2, Err(GroupError::UnstableOffset))];
         vec![FetchedTopic { name: name(), id: Uuid::from_u128(7), partitions }]
     }

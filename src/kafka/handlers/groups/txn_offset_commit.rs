@@ -50,7 +50,7 @@ pub(crate) async fn handle(
                     leader_epoch: wanted.committed_leader_epoch,
                     metadata: metadata.into(),
                     commit_ms: now_ms,
-                    expire_ms: None,
+                    ..Committed::default()
                 };
                 commit.offsets.push(OffsetWrite { topic: topic.name.to_string(), partition, committed });
             }

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn forks_from_level_5_are_stored_with_level_6() {
+    fn recoveries_from_level_5_are_stored_with_level_6() {
         let mut w = one_replica(5);
         let partitions = vec![RecoveredPartition { leader: Some(1), end: 40, ..Default::default() }];
         let topics = [(World::partition_id().topic.to_string(), RecoveredTopic { name: "t".into(), partitions })];
@@ -121,8 +121,6 @@ mod tests {
         let unclean = lose_disk(&mut w, 3);
         assert!(ask(&w, 0, 50) == PartsAt(Offset(40)) && w.image.history.encode().is_empty());
         finalize(&mut w, 6);
-        assert_eq!(ask(&w, 0, 50), Undecided);
-        report(&mut w, unclean, unclean, (unclean - 1, 45));
-        assert_eq!([ask(&w, 0, 50), ask(&w, unclean - 1, 50)], [PartsAt(Offset(40)), PartsAt(Offset(45))]);
+        assert_eq!([ask(&w, 0, 50), ask(&w, unclean - 1, 50)], [PartsAt(Offset(40)), Same]);
     }
 }
