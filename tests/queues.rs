@@ -29,24 +29,24 @@ const ACCEPTS_LETTERS: &str = "errors.deadletterqueue.group.enable=true";
 const COPY: &str = "errors.deadletterqueue.copy.record.enable=true";
 
 /// Runs a script in which `highwater` is this build, and knows the cluster.
-fn try_run(cluster: &Cluster, script: &str) -> Finished {
+pub fn try_run(cluster: &Cluster, script: &str) -> Finished {
     let admin: Vec<String> = (1..=cluster.nodes).map(|node| cluster.admin(node)).collect();
     let script = format!("set -e; export PATH=\"${{1%/*}}:$PATH\" HIGHWATER_ADMIN=$2 HIGHWATER_BOOTSTRAP=$3; {script}");
     shell(&script, &[HIGHWATER, &admin.join(","), &cluster.bootstrap()])
 }
 
 #[track_caller]
-fn run(cluster: &Cluster, script: &str) -> String {
+pub fn run(cluster: &Cluster, script: &str) -> String {
     try_run(cluster, script).assert_ok(script).stdout()
 }
 
 #[track_caller]
-fn json_of(cluster: &Cluster, command: &str) -> Value {
+pub fn json_of(cluster: &Cluster, command: &str) -> Value {
     serde_json::from_str(&run(cluster, &format!("highwater {command} -o json"))).expect("JSON")
 }
 
 #[track_caller]
-fn records(cluster: &Cluster, arguments: &str) -> Vec<Value> {
+pub fn records(cluster: &Cluster, arguments: &str) -> Vec<Value> {
     let printed = run(cluster, &format!("timeout 90 highwater consume {arguments} -o json"));
     printed.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
@@ -62,11 +62,11 @@ fn header<'a>(record: &'a Value, key: &str) -> &'a str {
     found.and_then(|header| header["value"].as_str()).unwrap_or_else(|| panic!("{record} has no {key}"))
 }
 
-fn configure(cluster: &Cluster, group: &str, configs: &str) {
+pub fn configure(cluster: &Cluster, group: &str, configs: &str) {
     run(cluster, &format!("highwater group config set {group} share.auto.offset.reset=earliest {configs}"));
 }
 
-fn wait_described(cluster: &Cluster, group: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub fn wait_described(cluster: &Cluster, group: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
     wait_for(what, DEADLINE, || {
         let described = try_run(cluster, &format!("highwater group describe {group} -o json")).stdout();
         serde_json::from_str(&described).ok().filter(&holds)
@@ -80,7 +80,7 @@ fn wait_for_problem(cluster: &Cluster, group: &str, words: &str) -> Value {
     })
 }
 
-fn wait_for_letters(cluster: &Cluster, group: &str, count: u64) {
+pub fn wait_for_letters(cluster: &Cluster, group: &str, count: u64) {
     wait_described(cluster, group, "the letters are written", |group| {
         group["dead_letters"]["records"].as_u64() >= Some(count) && group["queue"]["archiving"] == 0
     });
@@ -98,7 +98,7 @@ fn wait_for_console(cluster: &Cluster, page: &str, html: &str) {
 }
 
 /// Waits until the doctor has a finding with these words.
-fn wait_for_finding(cluster: &Cluster, words: &str) {
+pub fn wait_for_finding(cluster: &Cluster, words: &str) {
     wait_for(words, DEADLINE, || try_run(cluster, "highwater doctor -o json").stdout().contains(words).then_some(()));
 }
 

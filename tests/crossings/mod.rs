@@ -4,4 +4,5 @@ mod doors;
 mod forming;
 mod links;
 mod replicas;
+mod history;
 mod table;

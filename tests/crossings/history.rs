@@ -1,0 +1,285 @@
+//! Groups and transactions meet a log that has lost records, and a topic that was created again.
+
+use crate::queues::{configure, json_of, records, run, try_run, wait_described, wait_for_finding, wait_for_letters};
+use crate::support::{Cluster, leaders, wait_for};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use std::fs;
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(90);
+const OFFSETS: &str = "__consumer_offsets";
+const SETTINGS: [&str; 6] = [
+    "group.initial.rebalance.delay.ms=0",
+    "highwater.balance.enable=false",
+    "min.insync.replicas=1",
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.min.isr=1",
+    "transaction.state.log.num.partitions=1",
+];
+
+/// Starts three nodes. The topic `jobs` has these replicas, and the records 1 to 5.
+fn start(name: &str, replicas: &str) -> Cluster {
+    let cluster = Cluster::start(name, 3, &SETTINGS);
+    cluster.create_topic("jobs", 1, 3, &[]);
+    place(&cluster, "jobs", replicas);
+    run(&cluster, "seq 5 | highwater produce jobs");
+    cluster
+}
+
+fn place(cluster: &Cluster, topic: &str, replicas: &str) {
+    run(cluster, &format!("highwater topic config set {topic} min.insync.replicas=1"));
+    run(cluster, &format!("highwater topic reassign {topic} --replicas {replicas}"));
+}
+
+fn elect(cluster: &Cluster, topic: &str, nodes: &[i32]) {
+    wait_for("the unclean election", DEADLINE, || {
+        try_run(cluster, &format!("highwater topic elect {topic} --unclean --yes"));
+        nodes.contains(&leaders::partitions(cluster, topic)?.first()?.0).then_some(())
+    });
+}
+
+/// Makes a topic on the nodes 2 and 3 lose what `write` adds to it. Node 2 is down afterwards.
+fn lose<T>(cluster: &Cluster, topic: &str, write: impl FnOnce() -> T) -> T {
+    cluster.stop(3);
+    let written = write();
+    cluster.kill(2);
+    cluster.start_node(3);
+    elect(cluster, topic, &[3]);
+    written
+}
+
+fn client(cluster: &Cluster) -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap()).set("reconnect.backoff.max.ms", "200").set("log_level", "0");
+    config
+}
+
+fn consumer(cluster: &Cluster, group: &str, reset: &str) -> BaseConsumer {
+    let mut config = client(cluster);
+    config.set("group.id", group).set("auto.offset.reset", reset).set("enable.auto.commit", "false").create().unwrap()
+}
+
+fn producer(cluster: &Cluster) -> BaseProducer {
+    let producer: BaseProducer =
+        client(cluster).set("transactional.id", "x").set("transaction.timeout.ms", "600000").create().unwrap();
+    producer.init_transactions(DEADLINE).unwrap();
+    producer
+}
+
+fn at(offset: i64) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset("jobs", 0, Offset::Offset(offset)).unwrap();
+    list
+}
+
+/// Commits without a leader epoch.
+fn commit(consumer: &BaseConsumer, offset: i64) {
+    wait_for("the commit", DEADLINE, || consumer.commit(&at(offset), CommitMode::Sync).ok());
+}
+
+fn committed(cluster: &Cluster, group: &str) -> Offset {
+    wait_for("the coordinator responds", DEADLINE, || {
+        let list = consumer(cluster, group, "latest").committed_offsets(at(0), Duration::from_secs(5)).ok()?;
+        let found = list.find_partition("jobs", 0)?;
+        found.error().ok().map(|()| found.offset())
+    })
+}
+
+fn next_value(consumer: &BaseConsumer) -> String {
+    wait_for("a record", DEADLINE, || {
+        Some(String::from_utf8_lossy(consumer.poll(Duration::from_millis(100))?.ok()?.payload()?).into_owned())
+    })
+}
+
+fn member(cluster: &Cluster, group: &str, reset: &str) -> BaseConsumer {
+    let member = consumer(cluster, group, reset);
+    member.subscribe(&["jobs"]).unwrap();
+    member
+}
+
+fn work(cluster: &Cluster, count: usize, ack: &str) -> Vec<String> {
+    let taken = records(cluster, &format!("jobs --share workers --max {count} --ack {ack}"));
+    taken.iter().map(|record| record["value"].as_str().unwrap().to_string()).collect()
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn no_group_skips_the_records_that_take_the_offsets_of_lost_ones() {
+    let cluster = start("history-fork", "2,3");
+    configure(&cluster, "workers", "");
+    commit(&consumer(&cluster, "behind", "latest"), 3);
+    // The coordinator is down until the log has grown past the old positions.
+    place(&cluster, OFFSETS, "2");
+    let producer = producer(&cluster);
+    lose(&cluster, "jobs", || {
+        run(&cluster, "seq 6 10 | highwater produce jobs");
+        work(&cluster, 10, "accept");
+        commit(&consumer(&cluster, "plain", "latest"), 10);
+        let group = consumer(&cluster, "transactional", "latest").group_metadata().unwrap();
+        producer.begin_transaction().unwrap();
+        producer.send_offsets_to_transaction(&at(10), &group, DEADLINE).unwrap();
+        producer.commit_transaction(DEADLINE).unwrap();
+        assert_eq!(committed(&cluster, "transactional"), Offset::Offset(10));
+    });
+    run(&cluster, "seq 101 120 | highwater produce jobs");
+    cluster.start_node(2);
+    let offsets = ["behind", "plain", "transactional"].map(|group| committed(&cluster, group));
+    assert_eq!((offsets, work(&cluster, 1, "accept")), ([3, 5, 5].map(Offset::Offset), vec!["101".to_string()]));
+
+    // Positions from after the fork stay, also under the next coordinator.
+    commit(&consumer(&cluster, "plain", "latest"), 10);
+    run(&cluster, "highwater group reset-offsets workers --topic jobs --to-offset 20 --execute");
+    place(&cluster, OFFSETS, "1");
+    assert_eq!(["plain", "transactional"].map(|group| committed(&cluster, group)), [10, 5].map(Offset::Offset));
+    assert_eq!(work(&cluster, 1, "accept"), ["116"]);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_member_that_has_missed_a_fork_commits_no_lost_offset() {
+    let cluster = start("history-live", "2,3");
+    commit(&consumer(&cluster, "live", "latest"), 0);
+    place(&cluster, OFFSETS, "1");
+    let live = lose(&cluster, "jobs", || {
+        run(&cluster, "seq 6 10 | highwater produce jobs");
+        let live = member(&cluster, "live", "latest");
+        while next_value(&live) != "10" {}
+        commit(&live, 8);
+        live
+    });
+    run(&cluster, "seq 101 120 | highwater produce jobs");
+    commit(&live, 10);
+    drop(live);
+    let next = member(&cluster, "live", "latest");
+    assert_eq!(next_value(&next), "101");
+    commit(&next, 25);
+    assert_eq!(committed(&cluster, "live"), Offset::Offset(25));
+}
+
+/// Lets a consumer group and a share group finish the first five records, which are then deleted. 100 further ones wait.
+fn leave_jobs_waiting(cluster: &Cluster) {
+    configure(cluster, "workers", "");
+    work(cluster, 5, "accept");
+    let reader = member(cluster, "readers", "earliest");
+    next_value(&reader);
+    commit(&reader, 5);
+    drop(reader);
+    run(cluster, "highwater group config set workers share.auto.offset.reset=latest");
+    run(cluster, "highwater topic purge jobs --yes; seq 101 200 | highwater produce jobs");
+}
+
+fn assert_no_job_is_skipped(cluster: &Cluster) {
+    wait_described(cluster, "workers", "the coordinator has the group", |group| group["queue"].is_object());
+    let described = run(cluster, "highwater group describe workers");
+    assert_eq!(
+        (committed(cluster, "readers"), described.contains("unknown waiting")),
+        (Offset::Offset(5), true),
+        "{described}"
+    );
+    wait_for_finding(cluster, "may have lost their progress: 'readers' and 'workers'");
+    // The next coordinator knows of the loss too.
+    place(cluster, OFFSETS, "1");
+    assert_eq!(work(cluster, 100, "accept"), Vec::from_iter((101..=200).map(|value: i32| value.to_string())));
+    assert_eq!(next_value(&member(cluster, "readers", "latest")), "101");
+    assert_eq!(committed(cluster, "new"), Offset::Invalid);
+    wait_for("the doctor's note ends", DEADLINE, || {
+        let report = try_run(cluster, "highwater doctor -o json").stdout();
+        (report.contains("findings") && !report.contains("lost their progress")).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn progress_that_a_recovery_has_lost_is_no_fresh_start() {
+    let cluster = start("history-recovery", "1");
+    leave_jobs_waiting(&cluster);
+    place(&cluster, OFFSETS, "2,3");
+    for node in [2, 3] {
+        cluster.kill(node);
+        fs::remove_dir_all(cluster.node_dir(node).join("data")).unwrap();
+    }
+    wait_for("the recovery", DEADLINE, || {
+        let plan = try_run(&cluster, "highwater cluster recover --lost 2,3");
+        let token = plan.stderr().split_whitespace().last().filter(|_| plan.ok())?.to_string();
+        try_run(&cluster, &format!("highwater cluster recover --lost 2,3 --execute {token}")).ok().then_some(())
+    });
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    elect(&cluster, OFFSETS, &[2, 3]);
+    assert_no_job_is_skipped(&cluster);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn progress_that_an_unclean_election_has_lost_is_no_fresh_start() {
+    let cluster = start("history-offsets", "1");
+    // This commit survives, and lies below the log's start by then.
+    commit(&consumer(&cluster, "readers", "latest"), 2);
+    place(&cluster, OFFSETS, "2,3");
+    lose(&cluster, OFFSETS, || leave_jobs_waiting(&cluster));
+    assert_no_job_is_skipped(&cluster);
+}
+
+#[test]
+fn a_topic_that_is_recreated_while_the_coordinator_is_down_has_no_offsets() {
+    let cluster = start("history-recreated", "1");
+    commit(&consumer(&cluster, "readers", "latest"), 5);
+    place(&cluster, OFFSETS, "3");
+    cluster.stop(3);
+    run(
+        &cluster,
+        "highwater topic delete jobs --yes; highwater topic create jobs --partitions 1 --replication-factor 2",
+    );
+    cluster.start_node(3);
+    assert_eq!(committed(&cluster, "readers"), Offset::Invalid);
+    commit(&consumer(&cluster, "readers", "latest"), 1);
+    place(&cluster, OFFSETS, "1");
+    assert_eq!(committed(&cluster, "readers"), Offset::Offset(1));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_letter_that_takes_the_offset_of_a_used_one_is_revived() {
+    let cluster = start("history-letters", "1");
+    cluster.create_topic("dlq.jobs", 1, 3, &["errors.deadletterqueue.group.enable=true"]);
+    place(&cluster, "dlq.jobs", "2,3");
+    configure(&cluster, "workers", "errors.deadletterqueue.topic.name=dlq.jobs");
+    committed(&cluster, "any");
+    place(&cluster, OFFSETS, "1");
+    let die_and_revive = || {
+        work(&cluster, 5, "reject");
+        wait_for_letters(&cluster, "workers", 5);
+        let report = json_of(&cluster, "group redrive workers --revive --execute");
+        assert_eq!(report["job"]["revived"], 5, "{report}");
+    };
+    lose(&cluster, "dlq.jobs", die_and_revive);
+    die_and_revive();
+    assert_eq!(json_of(&cluster, "group redrive workers --revive")["letters"], 0);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_transaction_that_its_coordinator_has_lost_is_not_confirmed_and_holds_up_no_reader() {
+    let cluster = start("history-transaction", "1");
+    let reader = member(&cluster, "readers", "earliest");
+    let producer = producer(&cluster);
+    place(&cluster, "__transaction_state", "2,3");
+    let begin = |value: &str| {
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<(), _>::to("jobs").payload(value)).map_err(|(error, _)| error).unwrap();
+        producer.flush(DEADLINE).unwrap();
+    };
+    begin("first");
+    producer.commit_transaction(DEADLINE).unwrap();
+    while next_value(&reader) != "first" {}
+    wait_for("the transaction is complete", DEADLINE, || {
+        run(&cluster, "highwater txn describe x").contains("CompleteCommit").then_some(())
+    });
+    lose(&cluster, "__transaction_state", || begin("lost"));
+    assert!(producer.commit_transaction(DEADLINE).is_err(), "no marker will commit these records");
+    producer.abort_transaction(DEADLINE).unwrap();
+    begin("again");
+    producer.commit_transaction(DEADLINE).unwrap();
+    assert_eq!(next_value(&reader), "again");
+}
