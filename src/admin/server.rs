@@ -35,6 +35,7 @@ use super::upgrade::UpgradeService;
 use futures::{StreamExt, TryFutureExt};
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::AdminParts;
+use highwater_backup::hold::service::HoldService;
 use highwater_backup::service::TierService;
 use highwater_budget::descriptors::DescriptorShares;
 use highwater_budget::{Portion, Share, pool};
@@ -195,6 +196,7 @@ async fn services(
         .with(api::cluster_server::ClusterServer::new(ClusterService { parts: shared() }))
         .with(api::quorum_server::QuorumServer::new(QuorumService { parts: shared() }))
         .with(api::recovery_server::RecoveryServer::new(RecoveryService(recoverer)))
+        .with(api::hold_server::HoldServer::new(HoldService::new(shared())))
         .with(api::upgrade_server::UpgradeServer::new(UpgradeService { parts: shared() }))
         .with(api::topics_server::TopicsServer::new(TopicsService { parts: shared(), losses: losses.clone() }))
         .with(api::configs_server::ConfigsServer::new(ConfigsService { parts: shared(), losses: losses.clone() }))

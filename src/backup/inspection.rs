@@ -4,7 +4,7 @@
 use futures::{FutureExt, StreamExt, stream};
 use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
-use highwater_controller::bucket::inherited::Retention;
+use highwater_controller::adoption::inherited::Retention;
 use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_platform::clock;

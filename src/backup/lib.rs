@@ -13,6 +13,8 @@
 //! source: a checkpoint ─→ restore/plan: the topics' configs ─→ inspection: damaged and expired objects
 //! ```
 //!
+//! `hold` is the service `Hold`, for the deletions that wait after a recovery or a restore.
+//!
 //! `leaving` is a check for the service `Moves`: a move must not delete the last good copy of tiered records.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
@@ -21,6 +23,7 @@ mod claim;
 mod cluster;
 mod copies;
 mod disable;
+pub mod hold;
 mod inspection;
 pub mod leaving;
 mod repair;

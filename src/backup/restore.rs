@@ -20,6 +20,7 @@ use highwater_controller::producer_ids;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
+use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::clock;
@@ -43,7 +44,6 @@ const FIRST_LOOK_WAIT: Duration = Duration::from_secs(10);
 struct Prepared {
     source: Source,
     plan: Plan,
-    secrets: Secrets,
     schemas: SavedSchemas,
     /// Its `refusal` tells whether the restore may go on.
     summary: RestoreSummary,
@@ -88,13 +88,14 @@ async fn prepare(
     if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
         restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
     }
-    let plan = Plan::of(cluster, &source.checkpoint, contents, request, progress).await?;
+    let secrets = open_secrets(bucket, &source, request).await;
+    let plan = Plan::of(cluster, &source.checkpoint, contents, secrets.as_ref().ok(), request, progress).await?;
     let schemas = SavedSchemas::read(bucket, &source).await?;
     if (plan.findings.damaged_objects > 0 || schemas.damage.is_some()) && !source.is_kept(bucket).await? {
         return Ok(None);
     }
 
-    let (secrets, image) = (open_secrets(bucket, &source, request).await, cluster.parts.image());
+    let image = cluster.parts.image();
     let allowed = check_cluster(&image, &source, &plan.contents, request)
         .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
         .and_then(|()| plan.check_damage(request))
@@ -109,7 +110,7 @@ async fn prepare(
         summary.warnings.extend(owner.warning(&source));
     }
     summary.refusal = allowed.err().map(|status| status.message().to_string()).unwrap_or_default();
-    Ok(Some(Prepared { source, plan, secrets, schemas, summary }))
+    Ok(Some(Prepared { source, plan, schemas, summary }))
 }
 
 /// Checks that this cluster can take the checkpoint.
@@ -167,7 +168,7 @@ async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest)
 
 async fn rebuild(
     cluster: &TierCluster,
-    Prepared { plan, secrets, schemas, mut summary, .. }: Prepared,
+    Prepared { plan, schemas, mut summary, .. }: Prepared,
     checkpoint: u64,
     request: &RestoreRequest,
     progress: &Progress<RestoreResponse>,
@@ -177,14 +178,12 @@ async fn rebuild(
     let move_ids = MirrorChange::MoveProducerIds { base: producer_ids::random_base(), retires_earlier: false };
     cluster.parts.submit_one(Intent::ChangeMirrors(vec![move_ids])).await?;
     // The ACLs come before the topics, so that no topic is ever open to everybody.
-    let access = restore::access(contents, &secrets, &cluster.parts.image());
     summary
         .warnings
-        .extend(submit_all(cluster, "users, ACLs and quotas", access, Intent::ChangeAccess, progress).await?);
+        .extend(submit_all(cluster, "users, ACLs and quotas", plan.access, Intent::ChangeAccess, progress).await?);
     schemas.restore(cluster, progress).await?;
     let set_configs = |changes| Intent::SetConfigs { changes, validate_only: false };
-    let configs = restore::configs(contents, &secrets);
-    summary.warnings.extend(submit_all(cluster, "configs", configs, set_configs, progress).await?);
+    summary.warnings.extend(submit_all(cluster, "configs", plan.configs, set_configs, progress).await?);
     let partitions = restore::partitions(contents, &cluster.parts.image(), replicas_max(request)).map_err(refused)?;
     let total = partitions.len();
     for (done, partitions) in partitions.into_iter().enumerate() {
@@ -204,6 +203,7 @@ async fn rebuild(
     claim::submit(cluster, finish).await?;
     cluster.parts.current_image().await?;
     summary.not_served = serving::wait(cluster, "", summary.damaged_objects == 0, progress).await;
+    summary.holds_deletions &= cluster.parts.image().holds(HoldPart::Cluster);
     summary.restored = true;
     Ok(summary)
 }

@@ -20,6 +20,7 @@ use highwater_ids::TopicId;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::topic_names::{SimilarNames, check_name};
 use highwater_platform::{clock, random};
@@ -57,7 +58,7 @@ pub(crate) async fn run(
     let begun = found.and_then(|found| resumable(found, &cluster.parts.image()));
     let (source, saved) = find_topic(bucket, &request, begun).await?;
     let contents = Contents { cluster: source.checkpoint.contents.cluster, topics: vec![saved], ..Contents::default() };
-    let plan = Plan::of(&cluster, &source.checkpoint, contents, &request, &progress).await?;
+    let plan = Plan::of(&cluster, &source.checkpoint, contents, None, &request, &progress).await?;
     let mut summary = summary::of_topic(bucket.store().url(), &source, &plan);
 
     let saved = &plan.contents.topics[0];
@@ -123,6 +124,7 @@ pub(crate) async fn run(
     cluster.parts.current_image().await?;
     summary.not_served = serving::wait(&cluster, name, false, &progress).await;
     hold::release(bucket, name).await.map_err(refused)?;
+    summary.holds_deletions &= cluster.parts.image().holds(HoldPart::Topic(hold.target));
     summary.restored = true;
     Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() })
 }

@@ -163,6 +163,7 @@ impl StartedParts {
         folder::retry_while_full(&self.health, async || Ok(log_folders.note_loss_reported()?)).await?;
         // The coordinator follows which partitions this broker leads, so start it before the broker leads any.
         let groups = Coordinator::start(CoordinatorParts {
+            bucket: self.bucket.clone(),
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),

@@ -1,5 +1,6 @@
 //! `highwater cluster`: the state of nodes and partitions, events, upgrades, and the ways back after a disaster.
 
+mod hold;
 mod recover;
 mod recovery_report;
 mod restore;
@@ -26,7 +27,8 @@ Examples:
   highwater cluster ready --admin host:9094     check one node; exit code 0 if it is ready
   highwater cluster upgrade status              show the nodes' releases, and whether a rollback is possible
   highwater cluster recover --lost 2,3          plan to go on without the lost majority
-  highwater cluster restore                     rebuild a lost cluster in this new one, from the bucket")]
+  highwater cluster restore                     rebuild a lost cluster in this new one, from the bucket
+  highwater cluster hold release                after either: see what retention would delete, and allow it")]
 pub struct Cluster {
     #[command(subcommand)]
     command: Command,
@@ -66,6 +68,12 @@ enum Command {
     /// For a drill beside the running cluster, give --read-only. With --topic, the command runs against the cluster that
     /// owns the bucket, and brings back one topic: --topic orders --as orders-old.
     Restore(restore::Restore),
+    /// Show or end the hold on deletions that a recovery or a restore has begun
+    ///
+    /// The configs may be outdated after both. So retention, compaction, the expiry of offsets and the collection of
+    /// garbage wait until you have seen what they would delete.
+    #[command(subcommand)]
+    Hold(hold::Hold),
 }
 
 impl Cluster {
@@ -81,6 +89,7 @@ pub async fn run(cluster: Cluster, access: &ClusterAccess, format: Format) -> an
         Command::Ready => ready(access).await,
         Command::Upgrade(upgrade) => upgrade::run(upgrade, access, format).await,
         Command::Recover(recover) => recover::run(recover, access, format).await,
+        Command::Hold(hold) => hold::run(hold, access, format).await,
         Command::Restore(restore) => restore::run(restore, access, format).await,
     }
 }

@@ -272,6 +272,7 @@ services! {
     client_metrics: client_metrics_client::ClientMetricsClient, MESSAGE_BYTES_MAX;
     cluster: cluster_client::ClusterClient, MESSAGE_BYTES_MAX;
     groups: groups_client::GroupsClient, MESSAGE_BYTES_MAX;
+    hold: hold_client::HoldClient, MESSAGE_BYTES_MAX;
     moves: moves_client::MovesClient, MESSAGE_BYTES_MAX;
     quorum: quorum_client::QuorumClient, MESSAGE_BYTES_MAX;
     quotas: quotas_client::QuotasClient, MESSAGE_BYTES_MAX;

@@ -90,6 +90,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::SetDraining { .. }
         | Intent::MoveAway { .. }
         | Intent::DescribeQuorum
+        | Intent::EndHold(_)
         | Intent::Barrier
         | Intent::EnableGroups(_)
         | Intent::Upgrade(_)

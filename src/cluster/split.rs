@@ -61,6 +61,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::MoveAway { .. }
         | Intent::UnregisterBroker { .. }
         | Intent::DescribeQuorum
+        | Intent::EndHold(_)
         | Intent::Barrier
         | Intent::EnableGroups(_)
         | Intent::Upgrade(_)

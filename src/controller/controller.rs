@@ -8,6 +8,7 @@ use super::capacity::Capacity;
 use super::election;
 use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::fitness::Fitness;
+use super::hold;
 use super::last_copy;
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
@@ -198,7 +199,14 @@ impl Controller {
                 }
                 Err(error) => Ok((image.index, IntentAnswer::Results(vec![Err(error)]))),
             },
+            Intent::EndHold(parts) => {
+                let (index, answer) = self.propose(hold::end(&image, parts, clock::wall_ms())).await?;
+                Ok((index, one_result(answer)))
+            }
             Intent::ChangeBucket(change) => {
+                if let Some(holding) = hold::before(&image, &change, clock::wall_ms()) {
+                    self.propose(holding).await?;
+                }
                 let (index, answer) = self.propose(Command::ChangeBucket(change)).await?;
                 let result = if let Answer::Refused(error) = answer { Err(error.into()) } else { Ok(()) };
                 Ok((index, IntentAnswer::Results(vec![result])))

@@ -36,10 +36,12 @@
 //! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
 //! checkpoints of tiered storage, and deletes its garbage. `upgrade` raises the feature level, once `releases` finds
 //! every node upgraded. `recovery` plans the way out of a lost majority; it runs on a survivor, without a controller.
+//! It shares `adoption` with the restore, and after both `hold` keeps the cluster from deleting.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
 mod access;
+pub mod adoption;
 mod assignments;
 pub mod balance;
 pub mod bucket;
@@ -53,6 +55,7 @@ mod elector;
 pub mod error;
 mod fitness;
 mod groups;
+mod hold;
 mod isr_change;
 mod last_copy;
 pub mod liveness;

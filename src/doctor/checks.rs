@@ -9,6 +9,7 @@ mod balance;
 mod canary;
 mod clients;
 mod failures;
+mod hold;
 mod jobs;
 mod machines;
 mod members;
@@ -32,12 +33,13 @@ enum Needs {
 }
 
 /// In the order in which findings of equal severity are shown: causes before their effects.
-const CHECKS: [(&str, Needs, Check); 22] = [
+const CHECKS: [(&str, Needs, Check); 23] = [
     ("quorum", Needs::Nothing, members::quorum),
     ("nodes", Needs::CurrentImage, members::nodes),
     ("addresses", Needs::Both, addresses::advertised),
     ("clocks", Needs::AllNodes, machines::clocks),
     ("disks", Needs::AllNodes, machines::disks),
+    ("hold", Needs::CurrentImage, hold::hold),
     ("canary", Needs::AllNodes, canary::canary),
     ("memory", Needs::AllNodes, memory::memory),
     ("crashes", Needs::Both, failures::crashes),

@@ -14,6 +14,7 @@ use super::log_ends::LogEndsSource;
 use super::offsets_partition::LedGroup;
 use super::runtime::{GroupRuntime, ImageSource};
 use super::settings::{MEMBER_ID_PREFIX_BYTES_MAX, Settings};
+use crate::checkpoints::CheckpointReader;
 use highwater_config::coordinator::{LAG_INTERVAL, MEMORY_MAX_BYTES};
 use highwater_config::node::NodeConfig;
 use highwater_ids::BrokerId;
@@ -23,6 +24,7 @@ use highwater_metadata::quorum::Quorum;
 use highwater_platform::random;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_telemetry::limits;
+use highwater_tier::bucket::Bucket;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -32,6 +34,7 @@ const SHARE_PER_MEMBER_BYTE: usize = 8;
 
 /// The other parts of the broker that the coordinator needs.
 pub struct CoordinatorParts {
+    pub bucket: Option<Bucket>,
     pub config: Arc<NodeConfig>,
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
@@ -59,6 +62,9 @@ impl Coordinator {
             settings.pools.groups.fix_limit(wanted);
         }
         let runtime = start_runtime(parts.config.node_id, settings, Box::new(move || quorum.image()), parts.controller);
+        if let Some(bucket) = parts.bucket {
+            runtime.checkpoints.get_or_init(|| CheckpointReader::new(bucket));
+        }
         parts.local_partitions.add_listener(runtime.clone());
         tokio::spawn(GroupRuntime::follow_topics(Arc::downgrade(&runtime), updates));
         tokio::spawn(GroupRuntime::run_publisher(Arc::downgrade(&runtime), runtime.wake_publisher.clone()));

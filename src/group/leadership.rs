@@ -67,6 +67,10 @@ impl GroupRuntime {
         };
         let id = |name: &str| begun.topic_ids.get(name).copied();
         offsets.values_mut().for_each(|offsets| offsets.set_topics(id));
+        let adopted = self.adopt_saved(&partition, &mut offsets, end, &begun).await;
+        if partition.is_gone() {
+            return self.stored_names.forget(partition.id.partition);
+        }
         // The image has this leader epoch, so Raft refuses late writes of older coordinators. The groups in it are
         // therefore final.
         let image = self.image();
@@ -95,6 +99,9 @@ impl GroupRuntime {
             milliseconds = self.timers.now() - started,
             "loaded an offsets partition"
         );
+        if let Some(adopted) = adopted {
+            self.tokio.spawn(self.clone().store_adopted(partition.clone(), adopted));
+        }
         self.publish_all_later(&partition);
         self.delete_stale_offsets(&[partition]);
     }

@@ -46,6 +46,7 @@ pub mod assigned;
 mod assignment_pace;
 pub mod assignor;
 mod causes;
+mod checkpoints;
 pub mod classic;
 mod committer;
 pub mod consumer;

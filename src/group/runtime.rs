@@ -17,6 +17,7 @@ use super::share::departures::Departures;
 use super::stored_names::StoredNames;
 use super::timers::{DueGroup, Millis, Timers};
 use super::unheard_statics::UnheardStatics;
+use crate::checkpoints::CheckpointReader;
 use futures::future::BoxFuture;
 use highwater_ids::*;
 use highwater_metadata::command::GroupChange;
@@ -28,7 +29,7 @@ use highwater_metadata::internal_topic::TopicCreator;
 use highwater_platform::clock;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 
@@ -54,6 +55,8 @@ pub(crate) struct GroupRuntime {
     pub names: Arc<Names>,
     pub memory: Arc<GroupMemory>,
     pub(super) stored_names: StoredNames,
+    /// Unset on a node without a bucket.
+    pub(super) checkpoints: OnceLock<CheckpointReader>,
     pub counts: GroupCounters,
     pub(super) departures: Departures,
     /// The committer's queue. Bound: a group is in it once.
@@ -88,6 +91,7 @@ impl GroupRuntime {
             names: Arc::default(),
             wake_sweeper: Arc::default(),
             stored_names: StoredNames::default(),
+            checkpoints: OnceLock::new(),
             counts: GroupCounters::default(),
             commits,
             wake_publisher: Arc::default(),

@@ -9,6 +9,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_config::streams::StreamsDefaults;
 use highwater_config::{consumer, coordinator, share};
 use highwater_ids::BrokerId;
+use highwater_metadata::internal_topic::InternalTopic;
 use std::time::Duration;
 
 /// Bytes of the client's name that a new member id begins with.
@@ -125,9 +126,7 @@ pub(crate) struct Settings {
     pub offsets_retention_ms: i64,
     /// Time between two searches for expired offsets, in milliseconds.
     pub expiry_interval_ms: i64,
-    pub topic_partitions: i32,
-    pub topic_replication_factor: i16,
-    pub topic_segment_bytes: i64,
+    pub topic: InternalTopic,
 }
 
 impl Settings {
@@ -159,9 +158,7 @@ impl Settings {
             assignment_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
             offsets_retention_ms: config.get(coordinator::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
             expiry_interval_ms: config.get(coordinator::OFFSETS_RETENTION_CHECK_INTERVAL_MS).into(),
-            topic_partitions: config.get(coordinator::OFFSETS_TOPIC_PARTITIONS),
-            topic_replication_factor: config.get(coordinator::OFFSETS_TOPIC_REPLICATION_FACTOR),
-            topic_segment_bytes: config.get(coordinator::OFFSETS_TOPIC_SEGMENT_BYTES),
+            topic: InternalTopic::of_offsets(config),
         }
     }
 }

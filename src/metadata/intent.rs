@@ -9,6 +9,7 @@ use super::balance::{BalanceReport, BalanceRequest};
 use super::bucket_change::BucketChange;
 use super::command::*;
 use super::group_change::GroupFeature;
+use super::image::hold::HoldPart;
 use super::levels::{NeedsLevel, UpgradeRequest};
 use super::mirror_change::{MirrorChange, TopicOrigin};
 use super::tier_change::{DisksReport, TierChange};
@@ -145,6 +146,8 @@ pub enum Intent {
     ReportDisks(DisksReport),
     /// An encoded `LeadersChange`. The sender finds the outcome in the image. Known since 0.6.0.
     ChangeByLeaders(Vec<u8>),
+    /// Ends these parts of the hold on deletions. Known since 0.6.0, at every level.
+    EndHold(Vec<HoldPart>),
 }
 
 impl From<LeadersChange> for Intent {

@@ -1,9 +1,12 @@
 //! Creates the compacted topic of a coordinator when it is first needed.
 
 use super::command::MetadataError;
+use super::group_partition::OFFSETS_TOPIC;
 use super::image::Image;
 use super::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
-use highwater_config::topic::{CLEANUP_POLICY, COMPRESSION_TYPE};
+use highwater_config::broker::BrokerConfigs;
+use highwater_config::coordinator;
+use highwater_config::topic::{CLEANUP_POLICY, COMPRESSION_TYPE, SEGMENT_BYTES};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -11,12 +14,30 @@ use tokio::sync::Semaphore;
 /// How long one attempt to create the topic may take.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Debug)]
 pub struct InternalTopic {
     pub name: &'static str,
     pub partitions: i32,
     /// A cluster with fewer brokers gets one replica on each.
     pub replication_factor: i16,
     pub configs: Vec<(&'static str, String)>,
+}
+
+impl InternalTopic {
+    pub fn of_offsets(file: &BrokerConfigs) -> InternalTopic {
+        InternalTopic {
+            name: OFFSETS_TOPIC,
+            partitions: file.get(coordinator::OFFSETS_TOPIC_PARTITIONS),
+            replication_factor: file.get(coordinator::OFFSETS_TOPIC_REPLICATION_FACTOR),
+            configs: vec![(SEGMENT_BYTES.name(), file.get(coordinator::OFFSETS_TOPIC_SEGMENT_BYTES).to_string())],
+        }
+    }
+
+    pub fn all_configs(&self) -> impl Iterator<Item = (String, String)> {
+        let configs =
+            [(CLEANUP_POLICY.name(), "compact".to_string()), (COMPRESSION_TYPE.name(), "producer".to_string())];
+        configs.into_iter().chain(self.configs.clone()).map(|(name, value)| (name.to_string(), value))
+    }
 }
 
 #[derive(Clone)]
@@ -59,17 +80,12 @@ fn topic_to_create(image: &Image, topic: &InternalTopic) -> Option<TopicIntent> 
     if replication_factor == 0 || active <= usize::from(replication_factor.unsigned_abs()) / 2 {
         return None;
     }
-    let configs = [(CLEANUP_POLICY.name(), "compact".to_string()), (COMPRESSION_TYPE.name(), "producer".to_string())];
     Some(TopicIntent {
         name: topic.name.to_string(),
         partitions: topic.partitions,
         replication_factor,
         assignments: None,
-        configs: configs
-            .into_iter()
-            .chain(topic.configs.clone())
-            .map(|(name, value)| (name.to_string(), value))
-            .collect(),
+        configs: topic.all_configs().collect(),
     })
 }
 

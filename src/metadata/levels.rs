@@ -109,6 +109,8 @@ features! {
     /// Links also store the topic ids that their sources gain.
     6 MirrorRejoin "mirrors that follow a truncated source";
     6 ListedVoters "votes for the controllers that join a single node";
+    /// Release 0.5 gives a partition that is restored with records an empty ELR, so its image would differ.
+    6 EligibleFromRestore "eligible replicas of restored partitions";
     /// The image keeps the forks of partitions, and committed offsets carry their topic id and epoch.
     6 Forks "positions that follow unclean elections and recreated topics";
     6 StoredPurges "purges that hold under every leader";
@@ -135,6 +137,8 @@ impl Level {
     /// The lowest level of a recovered cluster. A recovery raises the level no further, because it does not ask the
     /// survivors for their releases.
     pub const RECOVERED_MIN: Level = Level(5);
+    /// The newest level of the first release that obeys the hold on deletions. It does so at every level.
+    pub const OBEYS_HOLD_MIN: Level = Level(6);
 
     /// Returns the newest level of this release. A simulated node may play an older one.
     pub fn newest() -> Level {

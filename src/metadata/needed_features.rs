@@ -81,6 +81,7 @@ impl Intent {
             | Intent::MoveAway { .. }
             | Intent::UnregisterBroker { .. }
             | Intent::DescribeQuorum
+            | Intent::EndHold(_)
             | Intent::ChangeVoters(_)
             | Intent::ReportDamage { .. }
             | Intent::Barrier

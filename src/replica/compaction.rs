@@ -6,6 +6,7 @@
 //!
 //! Each replica compacts for itself. `leader/deletions.rs` says when a tombstone may go.
 
+use super::hold;
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
 use super::throttle::TokenBucket;
@@ -14,6 +15,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_config::storage;
 use highwater_ids::*;
 use highwater_log::partition::compaction::error::CompactionError;
+use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::levels::Feature;
@@ -184,7 +186,9 @@ async fn due(
     busy: &BTreeMap<TopicPartition, Option<Instant>>,
 ) -> VecDeque<Weak<Partition>> {
     let mut partitions = registry.all();
-    partitions.retain(|partition| !busy.contains_key(&partition.id));
+    let trusts_configs = hold::trusts_configs(registry);
+    partitions
+        .retain(|partition| !busy.contains_key(&partition.id) && (trusts_configs || is_internal(&partition.topic)));
     let search = threads::spawn_blocking(move || {
         let now_ms = clock::wall_ms();
         let mut due = Vec::new();

@@ -47,6 +47,7 @@ mod fork_reports;
 mod gauges;
 #[cfg(test)]
 mod golden;
+mod hold;
 mod idle_producers;
 mod integrity;
 mod leader;

@@ -17,6 +17,7 @@ use self::role_changes::apply_all;
 use super::config::while_tiering_ends;
 use super::fetch::fetchers::Fetchers;
 use super::folder_watch::report_lost;
+use super::hold;
 use super::integrity::{report_failed_opens, resign};
 use super::partition::Partition;
 use super::registry::PartitionRegistry;
@@ -177,6 +178,7 @@ impl Reconciler {
                 }
             }
         }
+        affected.all_configs |= hold::has_changed(&self.image, &image);
         self.image = image.clone();
         self.registry.node.contacts.show(&image, &affected.expired, clock::now());
         // Stored before the partitions act on the image, because a follower's epoch is checked against it.
@@ -439,6 +441,7 @@ async fn wait_until(at: Option<Instant>) {
 
 /// Resolves topic configs by one image, each topic once.
 struct Configs<'a> {
+    image: &'a Image,
     layers: ConfigLayers<'a>,
     resolved: BTreeMap<String, Arc<TopicConfig>>,
 }
@@ -446,14 +449,14 @@ struct Configs<'a> {
 impl<'a> Configs<'a> {
     fn new(registry: &'a PartitionRegistry, image: &'a Image) -> Configs<'a> {
         let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
-        Configs { layers, resolved: BTreeMap::new() }
+        Configs { image, layers, resolved: BTreeMap::new() }
     }
 
     fn of(&mut self, topic: &str) -> Arc<TopicConfig> {
         if let Some(known) = self.resolved.get(topic) {
             return known.clone();
         }
-        let config = Arc::new(self.layers.topic_config(topic));
+        let config = Arc::new(hold::obeyed(self.image, topic, self.layers.topic_config(topic)));
         self.resolved.insert(topic.to_string(), config.clone());
         config
     }

@@ -1,7 +1,9 @@
 //! Periodic work: ISR ticks, checkpoints of high watermarks, freeing memory, and retention, also of folders set aside.
 
+use super::hold;
 use super::registry::PartitionRegistry;
 use highwater_log::disk::folder::StrayFolder;
+use highwater_metadata::image::hold::HoldPart;
 use highwater_platform::{clock, threads};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -76,9 +78,13 @@ pub(super) async fn retention(registry: Arc<PartitionRegistry>) {
             if let Err(error) = registry.folders.retry_deletions() {
                 logging::warn!(%error, "the folders of a deleted topic still cannot be removed; check the disk");
             }
-            let grace_ms = registry.node.config.stray_retention_ms;
+            let is_held = registry.quorum.image().holds(HoldPart::Cluster);
+            let grace_ms = if is_held { -1 } else { registry.node.config.stray_retention_ms };
             for StrayFolder { path, bytes } in registry.folders.remove_old_strays(clock::wall_ms(), grace_ms) {
                 logging::warn!(path = %path.display(), bytes, "removed a stray folder, because its grace time is over");
+            }
+            if !hold::trusts_configs(&registry) {
+                return;
             }
             for partition in registry.all() {
                 match partition.apply_retention(clock::wall_ms()) {

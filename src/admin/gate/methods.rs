@@ -117,6 +117,7 @@ fn listed(path: &str) -> Option<Method> {
         "ClientMetrics/ListInstances" => routine,
         "ClientMetrics/ListSubscriptions" => read(Viewer, None),
         "Groups/DescribeQueues" => routine,
+        "Hold/Describe" | "Hold/DescribeNode" => read(Viewer, fields!(DescribeHoldRequest: topics)),
         "Balance/Describe" => read(Viewer, None),
         "Upgrade/Describe" | "Recovery/DescribeLast" => read(Viewer, None),
         "Mirrors/Describe" | "Mirrors/DescribeNode" => routine,
@@ -192,6 +193,7 @@ fn listed(path: &str) -> Option<Method> {
 
         // These decide which nodes and clients are trusted, so an operator could raise its own rights with them.
         "Brokers/Unregister" => change(Admin, fields!(UnregisterBrokerRequest: broker, force)),
+        "Hold/Release" => change(Admin, fields!(ReleaseHoldRequest: topics, since_ms, allow_unknown)),
         "Upgrade/Finalize" => change(Admin, NO_FIELDS),
         "Recovery/Recover" => change(Admin, fields!(RecoverRequest: lost, token)),
         "Brokers/Stop" => change(Admin, fields!(StopBrokerRequest: broker)),

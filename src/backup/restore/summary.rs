@@ -35,9 +35,10 @@ pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummar
     let (contents, time_ms) = (&plan.contents, source.checkpoint.header.time_ms);
     let expired = &plan.findings.expired;
     let expired_bytes = expired.values().copied().fold(0, u64::saturating_add);
+    let when = if plan.holds_deletions { "once the hold ends" } else { "at once" };
     let expiry = (!expired.is_empty()).then(|| {
         format!(
-            "retention will delete {} of {} at once, because the records are older or larger than it allows; \
+            "retention will delete {} of {} {when}, because the records are older or larger than it allows; \
              --keep-expired keeps them",
             if expired_bytes < 1 << 20 { counted(expired_bytes, "byte") } else { size(expired_bytes) },
             named("topic", &Vec::from_iter(expired.keys()))
@@ -67,6 +68,7 @@ pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummar
             .collect(),
         warnings: plan.warnings.iter().cloned().chain(expiry).collect(),
         is_checked: true,
+        holds_deletions: plan.holds_deletions,
         damage: plan.findings.damage.clone(),
         damaged_objects: plan.findings.damaged_objects,
         expired_bytes,
@@ -111,12 +113,8 @@ fn offset_warnings(source: &Source, request: &RestoreRequest) -> Vec<String> {
 
 fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &RestoreRequest) -> Vec<String> {
     let contents = &source.checkpoint.contents;
-    let names = |is_mirror: bool, has_records: bool| {
-        let topics = contents.topics.iter();
-        let topics = topics.filter(|topic| topic.is_mirror == is_mirror && topic.has_tiered_records() == has_records);
-        let names: Vec<&str> = topics.map(|topic| topic.name.as_str()).collect();
-        (!names.is_empty()).then(|| named("topic", &names))
-    };
+    let empty = contents.topics.iter().filter(|topic| !topic.is_mirror && !topic.has_tiered_records());
+    let empty: Vec<&str> = empty.map(|topic| topic.name.as_str()).collect();
     let lost_users = (contents.user_count > secrets.users.len()).then(|| {
         let reason = match source.checkpoint.secrets {
             Some(_) if request.without_secrets => "--without-secrets is given",
@@ -137,7 +135,8 @@ fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &Restore
                 source.number
             )
         }),
-        names(false, false).map(|topics| {
+        (!empty.is_empty()).then(|| {
+let topics = named("topic", &empty);
             let jobs = if contents.offsets.is_empty() { "" } else { "; no job writes its earlier results there again" };
             format!("the bucket has no records of {topics}, which will be empty{jobs}")
         }),
@@ -145,9 +144,6 @@ fn warnings(source: &Source, secrets: &Secrets, image: &Image, request: &Restore
         lost_users,
         (!replaced.is_empty())
             .then(|| format!("the old cluster's password will replace that of {}", named("user", &replaced))),
-        (!contents.links.is_empty()).then(|| format!("create {} again", named("mirror link", &contents.links))),
-        names(true, true).map(|topics| format!("the mirror {topics} will take writes, as after a failover")),
-        names(true, false).map(|topics| format!("the untiered mirror {topics} will be left to a new link")),
     ];
     warnings.into_iter().flatten().collect()
 }

@@ -7,6 +7,7 @@ use crate::{confirmation, json};
 use anyhow::{Context, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use highwater_metadata::image::hold::RELEASE_COMMAND;
 use highwater_proto::admin::{RestoreDamage, RestoreRequest, RestoreSummary, TierCheckpoint};
 use highwater_text::words::counted;
 use highwater_text::{amounts, times};
@@ -221,7 +222,14 @@ fn findings(summary: &RestoreSummary) -> Vec<String> {
     });
     let more = Some(summary.damaged_objects.saturating_sub(summary.damage.len() as u64)).filter(|more| *more > 0);
     let more = more.map(|more| format!("damage      in {} more", counted(more, "object")));
-    damage.chain(more).chain(summary.warnings.iter().map(|warning| format!("warning     {warning}"))).collect()
+    let hold = summary
+        .holds_deletions
+        .then(|| format!("hold        no restored record is deleted before `{RELEASE_COMMAND}`"));
+    hold.into_iter()
+        .chain(damage)
+        .chain(more)
+        .chain(summary.warnings.iter().map(|warning| format!("warning     {warning}")))
+        .collect()
 }
 
 fn to_json(summary: &RestoreSummary, restore: &Restore) -> Value {

@@ -68,6 +68,7 @@ impl Recoverer {
             is_frozen: self.node.quorum.is_frozen(),
             boot_id: self.boot_id.clone(),
             clean_stop: self.clean_stop,
+            saved_configs: Some(self.replicas.answer_saved_configs()),
             topics: topics
                 .into_iter()
                 .map(|(id, replicas)| TopicReplicas { topic_id: id.to_string(), replicas })
@@ -130,7 +131,7 @@ impl Recoverer {
         let (last_contact_ms, image) = (self.node.quorum.last_contact_ms(), self.whole_log().await?.image);
         let bucket = self.replicas.bucket.get().ok_or_else(|| Status::unavailable("the node is starting"))?;
         let bucket = BucketView::read(bucket.as_ref(), &image).await;
-        Ok(PlanFacts { roster, image, last_contact_ms, examinations, bucket })
+        Ok(PlanFacts { roster, image, last_contact_ms, examinations, bucket, file: self.config.kafka.clone() })
     }
 
     async fn examine_at(&self, address: &str, with_replicas: bool) -> Result<Examination, Status> {

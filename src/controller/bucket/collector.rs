@@ -82,8 +82,12 @@ impl Collector {
         let (expired, kept) = listing.split_at(listing.iter().skip(1).take_while(is_old).count());
         let last = self.collected.clone().filter(|last| clock::now() < last.swept_at + config.sweep_interval);
         let Some(oldest) = kept.first().map(|oldest| oldest.number) else { return Ok(None) };
-        let is_inherited = oldest <= self.quorum.image().tiers.bucket.inherited_checkpoint;
-        if expired.is_empty() && (is_inherited || last.as_ref().is_some_and(|last| last.number == oldest)) {
+        let known = self.quorum.image();
+        let is_inherited = oldest <= known.tiers.bucket.inherited_checkpoint;
+        let has_no_garbage = is_inherited || known.holds_checkpoints();
+        if deletable(expired, &known).is_empty()
+            && (has_no_garbage || last.as_ref().is_some_and(|last| last.number == oldest))
+        {
             return Ok(None);
         }
 
@@ -98,10 +102,10 @@ impl Collector {
         if hold::is_any_in_force(&self.bucket).await? {
             return Ok(None);
         }
-        self.bucket.delete(expired.iter().map(|old| storage::name(old.number)).collect()).await?;
+        self.bucket.delete(deletable(expired, &image)).await?;
         self.topics.retain(|number, _| *number >= oldest);
         self.schemas.retain(|number, _| *number >= oldest);
-        if is_inherited {
+        if is_inherited || image.holds_checkpoints() {
             self.collected = None;
             return Ok(None);
         }
@@ -185,6 +189,12 @@ impl Pass {
         }
         Ok(self.bucket.delete(found?).await?)
     }
+}
+
+/// Returns the names of the expired checkpoints, without those from before a hold.
+fn deletable(expired: &[Listed], image: &Image) -> Vec<String> {
+    let held_up_to = if image.holds_checkpoints() { image.tiers.bucket.inherited_checkpoint } else { 0 };
+    expired.iter().filter(|old| old.number > held_up_to).map(|old| storage::name(old.number)).collect()
 }
 
 fn topics_of(contents: &Contents) -> BTreeSet<TopicId> {

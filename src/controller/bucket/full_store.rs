@@ -8,6 +8,7 @@ use super::error::KeeperError;
 use super::ownership::{self, TOPICS_DIRECTORY};
 use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::{HoldPart, RELEASE_COMMAND};
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
@@ -54,6 +55,9 @@ pub(super) async fn delete_records(quorum: &Quorum, bucket: &Bucket, image: &Ima
     // The order is that of an ordinary pass, so that no topic of a newer image or of another cluster counts as deleted.
     let directories = store.directories(TOPICS_DIRECTORY).await?;
     let (listing, present) = ownership::owned_checkpoints(quorum, bucket).await?;
+    if present.holds(HoldPart::Cluster) {
+        return Err(KeeperError::Waiting(format!("deletions in the full store are held; run `{RELEASE_COMMAND}`")));
+    }
     if hold::is_any_in_force(bucket).await? {
         return Err(KeeperError::Waiting("the restore of a topic holds back deletions in the full store".to_string()));
     }

@@ -6,7 +6,7 @@
 //!                  ─→ collector: old checkpoints expire ─→ garbage: the objects that no kept checkpoint needs
 //!                  ─→ full_store: no checkpoint fits ─→ deleted records leave without one
 //!
-//! a checkpoint ─→ restore: the changes that rebuild it in a new cluster; inherited: its topics keep their configs
+//! a checkpoint ─→ restore: its partitions and offsets in a new cluster; `adoption` plans the other facts
 //! ```
 
 mod collector;
@@ -14,7 +14,6 @@ mod cuts;
 pub(crate) mod error;
 mod full_store;
 mod garbage;
-pub mod inherited;
 pub mod keeper;
 pub mod ownership;
 pub mod peers;

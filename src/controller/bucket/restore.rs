@@ -3,14 +3,11 @@
 
 use crate::placement::{self, PlacementError};
 use highwater_ids::*;
-use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::bucket_change::{RestoredPartition, RestoredPartitions};
-use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_tier::checkpoint::contents::{Contents, SavedPartition, SavedTopic, Secrets};
+use highwater_tier::checkpoint::contents::{Contents, SavedPartition, SavedTopic};
 use highwater_tier::checkpoint::offsets::{OffsetsIndex, PartitionOffset, TopicOffsets};
-use highwater_tier::checkpoint::supplement;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -91,36 +88,6 @@ pub fn abandoned_revisions(saved: TieredPartition) -> Range<u64> {
     saved.revision.saturating_add(1)..saved.revision.saturating_add(REVISION_DISTANCE + 1)
 }
 
-/// The defaults of topics get a change of their own. A refusal of another config must not shorten the retention.
-pub fn configs(contents: &Contents, secrets: &Secrets) -> Vec<ConfigChange> {
-    let mut all = BTreeMap::<&ConfigResource, BTreeMap<String, Option<String>>>::new();
-    for (resource, values) in contents.configs.iter().chain(&secrets.configs) {
-        all.entry(resource).or_default().extend(values.iter().map(|(name, value)| (name.clone(), Some(value.clone()))));
-    }
-    let is_default = |name: &str| supplement::inherited_configs().any(|(_, synonym)| synonym == name);
-    let changes = all.into_iter().flat_map(|(resource, set)| {
-        let (defaults, others): (BTreeMap<_, _>, _) = set.into_iter().partition(|(name, _)| is_default(name));
-        [defaults, others].map(|set| ConfigChange { resource: resource.clone(), set })
-    });
-    changes.filter(|change| !change.set.is_empty()).collect()
-}
-
-/// The checkpoint's passwords replace those of the new cluster's first users, which may be outdated.
-pub fn access(contents: &Contents, secrets: &Secrets, image: &Image) -> Vec<AccessChange> {
-    let acls = contents.acls.iter().cloned().map(AccessChange::AddAcl);
-    let quotas = contents.quotas.iter().map(|(entity, values)| AccessChange::SetQuotas {
-        entity: entity.clone(),
-        values: values.iter().map(|(name, value)| (name.clone(), Some(*value))).collect(),
-    });
-    let users = secrets.users.iter().map(|(user, saved)| {
-        let present = image.access.users.get(user).into_iter().flat_map(BTreeMap::keys);
-        let mut credentials: BTreeMap<_, _> = present.map(|mechanism| (*mechanism, None)).collect();
-        credentials.extend(saved.iter().map(|(mechanism, credential)| (*mechanism, Some(credential.clone()))));
-        AccessChange::SetCredentials { user: user.clone(), credentials: credentials.into_iter().collect() }
-    });
-    acls.chain(quotas).chain(users).chain(secrets.tokens.iter().cloned().map(AccessChange::AddToken)).collect()
-}
-
 /// Returns the groups' offsets, capped at the ends of the restored partitions. A higher offset would skip new records.
 pub fn offsets(contents: &Contents) -> Vec<TopicOffsets> {
     let by_name: BTreeMap<&str, &SavedTopic> = topics(contents).map(|topic| (topic.name.as_str(), topic)).collect();
@@ -185,6 +152,21 @@ mod tests {
         assert_eq!(image.partition(last).map(|last| last.leader_epoch), Some(LeaderEpoch(10_005)));
         assert_eq!((image.tiers.partitions.len(), image.tiers.partitions[&last].revision), (6_000, 1_000_003));
         assert_eq!(partitions(&contents, &image, 2), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn replicas_that_are_away_during_a_restore_may_lead_from_level_six_on() {
+        for (level, eligible) in [(5, 0), (6, 2)] {
+            let (contents, mut image) = (contents(1), image_with(&[1, 2, 3]));
+            image.features.insert(highwater_metadata::levels::LEVEL_FEATURE.into(), level);
+            apply(&mut image, BucketChange::BeginRestore { store_id: Uuid::max(), writer: Uuid::max() });
+            let change = partitions(&contents, &image, 3).unwrap().remove(0);
+            for away in [2, 3] {
+                image.brokers.get_mut(&BrokerId(away)).unwrap().fenced = true;
+            }
+            apply(&mut image, BucketChange::RestorePartitions(change));
+            assert_eq!(image.partition_by_name("orders", 0).unwrap().elr.len(), eligible);
+        }
     }
 
     #[test]

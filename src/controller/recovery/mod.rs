@@ -2,12 +2,16 @@
 //!
 //! ```text
 //! the nodes' responses ─→ roster: the lost nodes, the survivors, and the newest metadata; or a refusal
-//! that metadata ─→ bucket: what a newer checkpoint adds ─→ verdict, for each partition ─→ plan ─→ Image::recover
+//! that metadata, and bucket: the newest checkpoint ─→ adoption ─→ merge, topics: the newest of both
+//!     ─→ verdict, for each partition ─→ groups: the offsets to adopt ─→ plan ─→ Image::recover
 //! ```
 
 pub mod bucket;
+mod groups;
+mod merge;
 pub mod plan;
 pub mod roster;
+mod topics;
 mod verdict;
 
 #[cfg(test)]

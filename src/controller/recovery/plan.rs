@@ -1,17 +1,22 @@
 //! Makes the plan of a recovery from the newest metadata and the survivors' logs.
 
-use super::bucket::{self, BucketView};
+use super::bucket::BucketView;
 use super::roster::Roster;
 use super::verdict::{SurvivingReplica, judge};
+use super::{groups, merge, topics};
+use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
 use highwater_metadata::encoding::digest;
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::RELEASE_COMMAND;
 use highwater_metadata::image::topics::Topic;
+use highwater_metadata::levels::Level;
 use highwater_proto::cluster::{Examination, Member, ReplicaEnds};
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{Node, RecoveredTopic, Recovery};
-use highwater_text::words::counted;
+use highwater_text::words::{counted, named};
+use highwater_tier::checkpoint::supplement::SavedConfigs;
 use std::collections::BTreeMap;
 
 /// The facts that a plan rests on.
@@ -23,6 +28,8 @@ pub struct PlanFacts {
     /// Those of all survivors, with their replicas.
     pub examinations: Vec<Examination>,
     pub bucket: BucketView,
+    /// The configs of the source's file.
+    pub file: BrokerConfigs,
 }
 
 pub struct Plan {
@@ -34,17 +41,26 @@ pub struct Plan {
 
 /// The logs of one surviving broker.
 struct BrokerLogs {
+    file: Option<SavedConfigs>,
     has_lost_page_cache: bool,
     replicas: BTreeMap<TopicPartition, ReplicaEnds>,
 }
 
 /// Costs O(image).
 pub fn make(facts: PlanFacts) -> Plan {
-    let PlanFacts { roster, mut image, last_contact_ms, examinations, bucket } = facts;
+    let PlanFacts { roster, mut image, last_contact_ms, examinations, bucket, file } = facts;
     let logs: BTreeMap<BrokerId, BrokerLogs> = examinations.iter().filter_map(|it| broker_logs(&image, it)).collect();
     let checkpoint = bucket.newest_number();
-    let mut warnings = bucket::merge(&mut image, bucket, &Vec::from_iter(logs.keys().copied()));
-    let topics = image.topics.values().map(|topic| (topic.id.to_string(), judge_topic(&image, topic, &logs))).collect();
+    let (before, files) = (image.clone(), logs.iter().map(|(id, logs)| (*id, logs.file.clone())).collect());
+    let mut warnings = merge::merge(&mut image, &bucket, files);
+    topics::seal_promoted(&mut image, &before, |id| committed_end(&before, &logs, id));
+    // The checkpoint with which a restore took the bucket has the offsets of another cluster.
+    let saved = bucket.saved().filter(|saved| saved.checkpoint.contents.cluster == image.cluster_id);
+    if let Some(saved) = saved {
+        groups::add_offsets_topic(&mut image, saved, &file, &Vec::from_iter(logs.keys().copied()));
+    }
+    let topics =
+        image.topics.values().map(|topic| (topic.id.to_string(), judge_topic(&before, &image, topic, &logs))).collect();
     let node = |member: &Member| Node {
         id: member.node_id,
         directory_id: member.directory_id.clone(),
@@ -58,7 +74,9 @@ pub fn make(facts: PlanFacts) -> Plan {
         topics,
         ..Recovery::default()
     };
-    warnings.splice(0..0, consequences(&image, &recovery, &logs));
+    warnings.splice(0..0, consequences(&image, &recovery, &logs, bucket.unseen_at_ms().is_some()));
+    warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved));
+    warnings.extend(level_and_hold(&before, &examinations));
     recovery.warnings = warnings;
     recovery.token = token(&image, &recovery, &roster, checkpoint);
     Plan { recovery, image }
@@ -75,12 +93,20 @@ fn broker_logs(image: &Image, examination: &Examination) -> Option<(BrokerId, Br
         topic.replicas.iter().map(move |ends| (TopicPartition::new(id, ends.partition), *ends))
     });
     let has_lost_page_cache = has_rebooted && !image.is_registered_before_recovery(broker);
+    let file = examination.saved_configs.clone().map(|saved| saved.values.into_iter().collect());
     (registered.directory.to_string() == node.directory_id)
-        .then(|| (broker, BrokerLogs { has_lost_page_cache, replicas: replicas.collect() }))
+        .then(|| (broker, BrokerLogs { file, has_lost_page_cache, replicas: replicas.collect() }))
 }
 
-fn judge_topic(image: &Image, topic: &Topic, logs: &BTreeMap<BrokerId, BrokerLogs>) -> RecoveredTopic {
-    let is_page_cache = image.configs.is_page_cache(&topic.name);
+/// Returns the end of the records that the survivors know to be committed.
+fn committed_end(image: &Image, logs: &BTreeMap<BrokerId, BrokerLogs>, id: TopicPartition) -> Offset {
+    let ends = logs.values().filter_map(|logs| logs.replicas.get(&id)).map(|it| Offset(it.high_watermark.min(it.end)));
+    ends.fold(image.tiers.partitions.get(&id).map_or(Offset::ZERO, |tiered| tiered.covered_end()), Offset::max)
+}
+
+/// The survivors wrote their logs by the configs of the image `before`, and the lost nodes by those of both images.
+fn judge_topic(before: &Image, image: &Image, topic: &Topic, logs: &BTreeMap<BrokerId, BrokerLogs>) -> RecoveredTopic {
+    let is_page_cache = before.configs.is_page_cache(&topic.name);
     let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
         let id = TopicPartition::new(topic.id, number);
         let surviving = partition.replicas.iter().filter_map(|broker| {
@@ -91,19 +117,23 @@ fn judge_topic(image: &Image, topic: &Topic, logs: &BTreeMap<BrokerId, BrokerLog
             (!ends.is_missing).then_some(SurvivingReplica { broker: *broker, ends, has_lost_page_cache })
         });
         let tiered_end = image.tiers.partitions.get(&id).map_or(0, |tiered| tiered.covered_end().0);
-        let min_isr = image.effective_min_isr(&topic.name, partition.counted_replicas());
-        judge(partition, min_isr, tiered_end, &Vec::from_iter(surviving))
+        let [old, new] = [before, image].map(|it| it.effective_min_isr(&topic.name, partition.counted_replicas()));
+        judge(partition, old.min(new), tiered_end, &Vec::from_iter(surviving))
     });
     RecoveredTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
 /// Returns what the operator must know besides the verdicts.
-fn consequences(image: &Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, BrokerLogs>) -> Vec<String> {
-    let mut warnings = vec![
-        "Changes of the metadata after the last contact are undone. Check recent topics, deletions, configs, users and \
-         ACLs."
-            .to_string(),
-    ];
+fn consequences(
+    image: &Image,
+    recovery: &Recovery,
+    logs: &BTreeMap<BrokerId, BrokerLogs>,
+    has_newer_checkpoint: bool,
+) -> Vec<String> {
+    let newest = if has_newer_checkpoint { "the newest checkpoint" } else { "the last contact" };
+    let mut warnings = vec![format!(
+        "Changes of the metadata after {newest} are undone. Check recent topics, deletions, configs, users and ACLs."
+    )];
     if !image.schemas.is_empty() {
         warnings.push(
             "Schemas that were registered after the last contact may be lost, and records with their ids cannot be \
@@ -145,6 +175,31 @@ fn consequences(image: &Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, Br
     warnings
 }
 
+/// Says whether the recovery finalizes an upgrade, and where the hold counts.
+fn level_and_hold(image: &Image, examinations: &[Examination]) -> Vec<String> {
+    let (level, lowest, mut warnings) = (image.level(), Level::RECOVERED_MIN, Vec::new());
+    if level < lowest {
+        warnings.push(format!(
+            "THE RECOVERY FINALIZES AN UPGRADE, from feature level {level} to {lowest}. Afterwards no node can run a \
+             release before {}.",
+            lowest.first_release()
+        ));
+    }
+    warnings.push(format!(
+        "Retention, compaction and all other deletions of older data are then on hold, so disks fill. \
+         `{RELEASE_COMMAND}` shows what would go, and ends the hold."
+    ));
+    if level < Level::OBEYS_HOLD_MIN {
+        let older = examinations.iter().filter(|it| it.saved_configs.is_none()).filter_map(|it| it.node.as_ref());
+        let advice = match Vec::from_iter(older.map(|node| node.node_id)) {
+            older if older.is_empty() => "Start no such node until the hold has ended".to_string(),
+            older => format!("Better start {} with this release first", named("node", &older)),
+        };
+        warnings.push(format!("A node of release 0.5 ignores the hold. {advice}."));
+    }
+    warnings
+}
+
 /// Returns a hash of all that the operator agrees to. Offsets are left out, because a surviving leader still takes
 /// records without acks.
 fn token(image: &Image, recovery: &Recovery, roster: &Roster, checkpoint: Option<u64>) -> String {
@@ -153,4 +208,21 @@ fn token(image: &Image, recovery: &Recovery, roster: &Roster, checkpoint: Option
     let verdicts = |topic: &RecoveredTopic| Vec::from_iter(topic.partitions.iter().map(|partition| partition.verdict));
     let topics = Vec::from_iter(recovery.topics.iter().map(|(id, topic)| (id, verdicts(topic))));
     format!("{:016x}", digest(&(image.lineage().to_string(), nodes, topics, checkpoint)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_metadata::levels::LEVEL_FEATURE;
+
+    #[test]
+    fn the_plan_says_when_it_finalizes_an_upgrade_and_where_the_hold_is_ignored() {
+        let told = [4, 5, 6].map(|level| {
+            let mut image = Image::default();
+            image.features.insert(LEVEL_FEATURE.into(), level);
+            let words = level_and_hold(&image, &[]).join(" ");
+            (words.contains("FINALIZES AN UPGRADE"), words.contains("ignores the hold"))
+        });
+        assert_eq!(told, [(true, true), (false, true), (false, false)]);
+    }
 }

@@ -4,12 +4,14 @@
 
 use super::expiry::Expiry;
 use crate::activity::GroupActivity;
+use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::handle::{GroupHandle, GroupState};
 use crate::offsets_partition::OffsetsPartition;
 use crate::runtime::GroupRuntime;
 use crate::settings::{EXPIRED_GROUPS_PER_STEP_MAX, EXPIRED_OFFSETS_PER_STEP_MAX};
 use futures::future::{join_all, try_join_all};
+use highwater_metadata::image::hold::HoldPart;
 use highwater_platform::{clock, threads};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,6 +25,26 @@ const SWEEPS_PER_INTERVAL: u64 = 10;
 
 /// The number of tombstones in one step, and the outcomes of their appends.
 type Deletions = (usize, Vec<oneshot::Receiver<Result<(), GroupError>>>);
+
+impl Coordinator {
+    /// Counts the expired offsets, and names some of their groups. Returns `None` while groups are being loaded. Costs
+    /// O(offsets).
+    pub fn expired_offsets(&self, named_max: usize) -> Option<(u64, Vec<String>)> {
+        let (runtime, now_ms, mut total, mut groups) = (&self.runtime, clock::wall_ms(), 0, Vec::new());
+        for partition in runtime.partitions() {
+            for handle in partition.groups()? {
+                let state = handle.lock();
+                let activity = runtime.activity(&handle, &state);
+                let expiry =
+                    Expiry { activity: &activity, retention_ms: runtime.settings.offsets_retention_ms, now_ms };
+                let count = expiry.count(&state.offsets);
+                total += count as u64;
+                groups.extend((count > 0 && groups.len() < named_max).then(|| handle.group.clone()));
+            }
+        }
+        Some((total, groups))
+    }
+}
 
 impl GroupRuntime {
     /// Runs passes until the coordinator is gone.
@@ -80,6 +102,9 @@ impl GroupRuntime {
     }
 
     async fn expire_offsets(&self, partition: &Arc<OffsetsPartition>, now_ms: i64) -> Result<usize, GroupError> {
+        if self.image().holds(HoldPart::Cluster) {
+            return Ok(0);
+        }
         let (mut left, mut total) = (partition.groups().unwrap_or_default(), 0);
         while !left.is_empty() {
             let (runtime, partition) = (self.to_arc(), partition.clone());

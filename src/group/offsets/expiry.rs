@@ -44,6 +44,10 @@ impl Expiry<'_> {
         }
     }
 
+    pub(crate) fn count(&self, offsets: &Offsets) -> usize {
+        offsets.all().filter(|(topic, _, committed)| self.is_expired(topic, committed)).count()
+    }
+
     /// Returns tombstones for expired offsets, at most `most`. An offset with a pending commit has not expired.
     pub(crate) fn tombstones(&self, group: &str, offsets: &Offsets, most: usize) -> Vec<OffsetRecord> {
         let mut group_name: Option<Arc<str>> = None;

@@ -12,6 +12,7 @@
 //! Three files delete offsets: `deletion` on request (OffsetDelete), `expirer` when they expire (rules in `expiry`),
 //! and `tombstones` when their topic is deleted (search in `stale`).
 
+mod adoption;
 mod commit;
 pub(super) mod committed;
 mod deletion;

@@ -92,7 +92,7 @@ impl Configs {
     }
 
     /// Sets and deletes overrides of one resource.
-    pub(super) fn change<'a>(
+    pub fn change<'a>(
         &mut self,
         resource: &ConfigResource,
         changes: impl IntoIterator<Item = (&'a String, Option<&'a String>)>,

@@ -22,6 +22,7 @@ mod flows;
 mod footprint;
 mod forks;
 pub mod groups;
+pub mod hold;
 pub mod layout;
 mod level;
 pub mod mirrors;

@@ -3,6 +3,7 @@
 //! The lost nodes may have given out numbers that no survivor has seen. Each number therefore jumps beyond their reach.
 
 use super::groups::Group;
+use super::mirrors::MirrorPartition;
 use super::recoveries::is_complete;
 use super::root::Image;
 use super::topics::{Partition, Topic};
@@ -37,6 +38,7 @@ impl Image {
             .map(|(id, broker)| (id, super::brokers::Broker { fenced: true, ..broker }))
             .collect();
         self.recover_partitions(&mut recovery);
+        self.hold_everything(recovery.at_ms);
         self.groups.groups =
             self.groups.groups.iter().map(|(name, group)| (name.clone(), Arc::new(emptied(group)))).collect();
         self.next_producer_id = recovery.producer_id_base;
@@ -61,6 +63,9 @@ impl Image {
         let number = i32::try_from(partitions.len()).unwrap_or(i32::MAX);
         partitions.push_back(leaderless(replicas.clone(), None, epoch, PartitionEpoch(epoch.0)));
         self.topic_ids.insert(name.to_string(), id);
+        if let Some(promoted) = self.mirrors.topics.get_mut(&id) {
+            Arc::make_mut(promoted).partitions.push_back(MirrorPartition { is_writable: true, ..Default::default() });
+        }
         self.index_replicas(TopicPartition::new(id, number), &replicas);
     }
 

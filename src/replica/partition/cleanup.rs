@@ -113,6 +113,12 @@ impl Partition {
         })
     }
 
+    /// Returns the offset below which these limits would delete the records on the disk. Waits for the disk.
+    pub fn expired_end(&self, retention_ms: i64, retention_bytes: i64, now_ms: i64) -> Option<Offset> {
+        self.with_log(PartitionLog::reader)?.load_segment_times();
+        self.with_log(|log| log.expired_end(retention_ms, retention_bytes, now_ms, log.log_end()))?.ok()
+    }
+
     /// Returns the offset below which compaction may have removed tombstones and markers.
     pub fn removed_tombstones_end(&self) -> Offset {
         self.with_log(|log| log.compaction().removed_tombstones_end).unwrap_or(Offset::ZERO)

@@ -130,11 +130,13 @@ impl Change<'_> {
     }
 
     /// Returns the ELR of a new partition (replication.md, rule 8). No record is committed until the ISR has reached its
-    /// minimum, so up to then the replicas that are away lack none. A restored partition already has committed offsets.
+    /// minimum, so up to then the replicas that are away lack none. A restored partition has its records in the bucket,
+    /// from where every leader goes on.
     fn first_elr(&self, id: TopicPartition, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
         let is_below_minimum = isr.len() < self.image.effective_min_isr(topic, replicas.len());
         let is_empty = self.image.tiers.partitions.get(&id).is_none_or(|tiered| tiered.covered_end() == Offset::ZERO);
-        if is_below_minimum && is_empty && self.image.allows(Feature::EligibleFromCreation) {
+        let feature = if is_empty { Feature::EligibleFromCreation } else { Feature::EligibleFromRestore };
+        if is_below_minimum && self.image.allows(feature) {
             replicas.iter().copied().filter(|b| !isr.contains(b)).collect()
         } else {
             Vec::new()

@@ -36,8 +36,8 @@ pub struct ClusterConfigs {
 /// The limits beyond which a topic's records are deleted. A negative one is no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    ms: i64,
-    bytes: i64,
+    pub ms: i64,
+    pub bytes: i64,
 }
 
 impl Retention {
@@ -63,7 +63,7 @@ impl Retention {
 
 impl ClusterConfigs {
     /// `restored` replaces values of `stored`.
-    pub fn new(
+    pub(super) fn new(
         mut stored: Configs,
         restored: &ConfigsByResource,
         files: &BTreeMap<BrokerId, SavedConfigs>,
@@ -113,7 +113,7 @@ impl ClusterConfigs {
 
 /// Returns the configs that a topic must set, to behave in `new` as it did in `old`. The operator's own values in `new`
 /// count, unless they keep fewer records.
-pub fn pinned(old: &ClusterConfigs, new: &ClusterConfigs) -> TopicConfigs {
+pub(super) fn pinned(old: &ClusterConfigs, new: &ClusterConfigs) -> TopicConfigs {
     let pins = supplement::inherited_configs().filter_map(|(definition, _)| {
         let (name, present) = (definition.name, new.inherited(definition));
         let before = keeping_most(name, old.inherited(definition).into_iter().map(|(value, _)| value))?;
@@ -130,7 +130,7 @@ pub fn pinned(old: &ClusterConfigs, new: &ClusterConfigs) -> TopicConfigs {
 
 /// Returns the configs that keep all records, where `old` lacks the nodes' files and so does not tell what a topic
 /// inherited. With `trusts_new`, the operator's own values in `new` count.
-pub fn pinned_without_files(old: &ClusterConfigs, new: &ClusterConfigs, trusts_new: bool) -> TopicConfigs {
+pub(super) fn pinned_without_files(old: &ClusterConfigs, new: &ClusterConfigs, trusts_new: bool) -> TopicConfigs {
     let mut pins = pinned(old, new);
     for (definition, _) in supplement::inherited_configs() {
         let (name, before, present) = (definition.name, old.inherited(definition), new.inherited(definition));
@@ -151,7 +151,7 @@ pub fn pinned_without_files(old: &ClusterConfigs, new: &ClusterConfigs, trusts_n
 }
 
 /// Returns the configs that only files can set and that differ in `new`, as `name=old value`.
-pub fn changed_file_configs(old: &ClusterConfigs, new: &ClusterConfigs) -> Vec<String> {
+pub(super) fn changed_file_configs(old: &ClusterConfigs, new: &ClusterConfigs) -> Vec<String> {
     let changed = FILE_ONLY_CONFIGS.iter().filter_map(|definition| {
         let before: Vec<&str> = old.files.values().map(|file| file.text_of(definition)).collect();
         let first = before.first()?;
@@ -164,7 +164,7 @@ pub fn changed_file_configs(old: &ClusterConfigs, new: &ClusterConfigs) -> Vec<S
 }
 
 /// Tells whether every broker checks ACLs.
-pub fn checks_acls(cluster: &ClusterConfigs) -> bool {
+pub(super) fn checks_acls(cluster: &ClusterConfigs) -> bool {
     cluster.files.values().all(BrokerConfigs::has_acls)
 }
 

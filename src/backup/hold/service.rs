@@ -1,0 +1,124 @@
+//! Gathers the report from all brokers and the bucket, and ends the hold.
+
+use super::garbage;
+use super::node::{self, NAMED_GROUPS_MAX};
+use crate::cluster::TierCluster;
+use highwater_admin_context::errors::Reply;
+use highwater_admin_context::nodes::CallTerms;
+use highwater_admin_context::parts::AdminParts;
+use highwater_admin_context::progress::refused;
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::{HoldPart, PARTS_PER_CHANGE};
+use highwater_metadata::intent::Intent;
+use highwater_proto::admin::hold_server::Hold;
+use highwater_proto::admin::{DescribeHoldRequest, HeldTopic, HoldReport, ReleaseHoldRequest};
+use highwater_proto::rpc;
+use highwater_text::words::named;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+
+/// The time for the brokers, and for the bucket. It is shorter than the deadline of a call from the command line.
+const REPORT_WAIT: Duration = Duration::from_secs(12);
+
+pub struct HoldService(TierCluster);
+
+impl Hold for HoldService {
+    async fn describe(&self, request: Request<DescribeHoldRequest>) -> Reply<HoldReport> {
+        let image = self.0.parts.current_image().await?;
+        self.report(&image, request.into_inner().topics).await.map(Response::new)
+    }
+
+    async fn release(&self, request: Request<ReleaseHoldRequest>) -> Reply<HoldReport> {
+        let ReleaseHoldRequest { topics, since_ms, allow_unknown } = request.into_inner();
+        let image = self.0.parts.proven_image().await?;
+        if image.tiers.bucket.is_restoring() {
+            return Err(refused("a restore is not complete; run `highwater cluster restore` again"));
+        }
+        let parts = Vec::from_iter(node::selected(&image, &topics)?.into_iter().map(|(part, _)| part));
+        let report = self.report(&image, topics).await?;
+        if report.since_ms.is_some_and(|present| present != since_ms) {
+            return Err(Status::aborted("the hold has changed since your report; look at the new one"));
+        }
+        if let Some(unknown) = report.unknown.first().filter(|_| !allow_unknown) {
+            return Err(refused(format!("{unknown}; mend that, or give --allow-unknown")));
+        }
+        // The cluster's part ends last, so the older checkpoints outlast an interruption.
+        for parts in parts.rchunks(PARTS_PER_CHANGE) {
+            self.0.parts.submit(Intent::EndHold(parts.to_vec())).await?;
+        }
+        if !parts.is_empty() {
+            let records: u64 = report.topics.iter().map(|topic| topic.expired_records).sum();
+            logging::info!(topics = report.topics.len(), records, "released the hold; expired records are deleted now");
+        }
+        Ok(Response::new(HoldReport { released: !parts.is_empty(), ..report }))
+    }
+
+    async fn describe_node(&self, request: Request<DescribeHoldRequest>) -> Reply<HoldReport> {
+        node::describe(&self.0, request.into_inner()).await.map(Response::new)
+    }
+}
+
+impl HoldService {
+    pub fn new(parts: Arc<AdminParts>) -> HoldService {
+        HoldService(TierCluster::new(parts))
+    }
+
+    async fn report(&self, image: &Image, topics: Vec<String>) -> Result<HoldReport, Status> {
+        let (cluster, parts) = (&self.0, node::selected(image, &topics)?);
+        let Some(since_ms) = parts.iter().map(|(_, since_ms)| *since_ms).max() else {
+            return Ok(HoldReport::default());
+        };
+        let _turn = cluster.parts.listings.acquire().await;
+        let is_whole = parts.iter().any(|(part, _)| *part == HoldPart::Cluster);
+        let brokers = image.brokers.keys().copied().filter(|broker| image.is_alive(*broker));
+        let requests = Vec::from_iter(brokers.map(|broker| (broker, DescribeHoldRequest { topics: topics.clone() })));
+        let here = |request| node::describe(cluster, request);
+        let asking =
+            cluster.parts.nodes.ask_all(requests, rpc::hold::DESCRIBE_NODE, CallTerms::wait(REPORT_WAIT), here);
+        let reading = async {
+            if is_whole { garbage::describe(cluster, image, REPORT_WAIT).await } else { HoldReport::default() }
+        };
+        let (responses, mut report) = tokio::join!(asking, reading);
+
+        let empty = |name: &String| (name.clone(), HeldTopic { name: name.clone(), ..HeldTopic::default() });
+        let mut held = BTreeMap::from_iter(node::topics(image, &parts).iter().map(|topic| empty(&topic.name)));
+        for (broker, response) in responses {
+            match response.map_err(Status::from) {
+                Ok(part) => add(&mut report, &mut held, part),
+                Err(status) => report.unknown.push(format!("broker {broker} does not report: {}", status.message())),
+            }
+        }
+        let is_partial = |topic: &&HeldTopic| {
+            image.topic_by_name(&topic.name).is_some_and(|it| it.partitions.len() != topic.counted_partitions as usize)
+        };
+        let mut partial = Vec::from_iter(held.values().filter(is_partial).map(|topic| topic.name.as_str()));
+        let offsets = image.topic_by_name(OFFSETS_TOPIC).filter(|_| is_whole);
+        if offsets.is_some_and(|topic| topic.partitions.iter().any(|partition| partition.leader.is_none())) {
+            partial.push(OFFSETS_TOPIC);
+        }
+        if !partial.is_empty() {
+            let topics = named("topic", &partial);
+            report.unknown.push(format!("some partitions of {topics} have no leader that can count their records"));
+        }
+        Ok(HoldReport { since_ms: Some(since_ms), topics: held.into_values().collect(), ..report })
+    }
+}
+
+fn add(report: &mut HoldReport, held: &mut BTreeMap<String, HeldTopic>, part: HoldReport) {
+    report.expired_offsets += part.expired_offsets;
+    report.expired_groups.extend(part.expired_groups);
+    report.expired_groups.truncate(NAMED_GROUPS_MAX);
+    report.stray_directories += part.stray_directories;
+    report.stray_bytes += part.stray_bytes;
+    report.unknown.extend(part.unknown);
+    for topic in part.topics {
+        let Some(sum) = held.get_mut(&topic.name) else { continue };
+        sum.expired_records += topic.expired_records;
+        sum.records += topic.records;
+        sum.compacts |= topic.compacts;
+        sum.counted_partitions += topic.counted_partitions;
+    }
+}

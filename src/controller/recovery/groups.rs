@@ -1,0 +1,96 @@
+//! Decides which coordinators take offsets from the checkpoint, and names the groups whose state is lost.
+
+use super::bucket::SavedState;
+use super::topics::placed;
+use highwater_config::broker::BrokerConfigs;
+use highwater_ids::*;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::encoding::digest;
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, is_internal, partition_for};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::{self, HoldPart};
+use highwater_metadata::internal_topic::InternalTopic;
+use highwater_proto::metadata::Recovery;
+use highwater_proto::metadata::recovered_partition::Verdict;
+use highwater_text::words::first_listed;
+use std::collections::BTreeSet;
+use uuid::Uuid;
+
+const NAMED_MAX: usize = 20;
+
+/// Adds `__consumer_offsets` if the first group came after the last contact. Checkpoints lack the internal topics.
+pub(super) fn add_offsets_topic(image: &mut Image, saved: &SavedState, file: &BrokerConfigs, survivors: &[BrokerId]) {
+    let is_needed = !saved.checkpoint.contents.offsets.is_empty() && !image.topic_ids.contains_key(OFFSETS_TOPIC);
+    if !is_needed || image.brokers.is_empty() {
+        return;
+    }
+    // The id is part of the plan's token, so it cannot be random.
+    let id = TopicId(Uuid::from_u64_pair(digest(&saved.checkpoint.header.writer), saved.number));
+    let topic = InternalTopic::of_offsets(file);
+    for place in 0..topic.partitions.unsigned_abs() as usize {
+        let replicas = placed(image, survivors, place, topic.replication_factor.unsigned_abs().into());
+        image.add_unseen_partition((id, OFFSETS_TOPIC), replicas, LeaderEpoch(0));
+    }
+    image.configs.overrides.insert(ConfigResource::Topic(OFFSETS_TOPIC.into()), topic.all_configs().collect());
+}
+
+/// Marks the partitions of `__consumer_offsets` that the checkpoint may be ahead of. Returns the warnings about groups.
+pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Option<&SavedState>) -> Vec<String> {
+    let Some(topic) = recovery.topics.values().find(|topic| topic.name == OFFSETS_TOPIC) else { return Vec::new() };
+    let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let verdict = |group: &str| topic.partitions[partition_for(group, count).unsigned_abs() as usize].verdict();
+    let is_newer = saved.is_some_and(|saved| saved.is_newer);
+    let is_behind = |group: &&str| match verdict(group) {
+        Verdict::Complete => false,
+        Verdict::CompleteUntilLastContact => is_newer,
+        _ => true,
+    };
+    let offsets = saved.into_iter().flat_map(|saved| saved.checkpoint.contents.offsets.values().flatten());
+    let adopted: BTreeSet<&str> = offsets.map(|one| one.group.as_str()).filter(is_behind).collect();
+    let mut warnings = Vec::new();
+    if let Some(saved) = saved.filter(|_| !adopted.is_empty()) {
+        // A partition that still waits since an earlier recovery keeps its checkpoint, which has the older epochs.
+        let parts = adopted.iter().map(|group| HoldPart::SavedOffsets(partition_for(group, count)));
+        let parts = parts.filter(|part| is_newer || !image.holds(*part));
+        let marking = hold::command(parts.map(|part| (part, i64::try_from(saved.number).ok())));
+        image.apply(image.index, &marking);
+        warnings.push(format!(
+            "These groups get the offsets of checkpoint {} where the survivors have older ones or none, and repeat \
+             their later work: {}.",
+            saved.number,
+            first_listed(&adopted, NAMED_MAX)
+        ));
+        warnings.extend(lost_results(image, recovery, is_newer));
+    }
+    let outcomes = [(Verdict::Lost, "is LOST"), (Verdict::MayBeMissing, "may be old or missing")];
+    for (wanted, outcome) in
+        outcomes.into_iter().filter(|(it, _)| topic.partitions.iter().any(|one| one.verdict() == *it))
+    {
+        let groups = image.groups.groups.keys().filter(|it| verdict(it) == wanted && !adopted.contains(it.as_str()));
+        let groups = Vec::from_iter(groups);
+        if !groups.is_empty() {
+            warnings.push(format!(
+                "The progress of these groups {outcome}: {}. Check them with `highwater group describe` before their \
+                 consumers start. Groups that never had a member cannot be named.",
+                first_listed(groups, NAMED_MAX)
+            ));
+        }
+    }
+    warnings
+}
+
+/// A checkpoint's offsets are matched only with the records of tiered topics.
+fn lost_results(image: &Image, recovery: &Recovery, is_newer: bool) -> Option<String> {
+    let is_whole =
+        |verdict| verdict == Verdict::Complete || (verdict == Verdict::CompleteUntilLastContact && !is_newer);
+    let untiered = recovery.topics.values().filter(|it| !is_internal(&it.name) && !image.configs.is_tiered(&it.name));
+    let short = untiered.filter(|topic| !topic.partitions.iter().all(|partition| is_whole(partition.verdict())));
+    let names = BTreeSet::from_iter(short.map(|topic| &topic.name));
+    (!names.is_empty()).then(|| {
+        format!(
+            "Results that those groups wrote to untiered topics may be missing. Reset the groups that write to {} to \
+             the last contact.",
+            first_listed(names, NAMED_MAX)
+        )
+    })
+}
