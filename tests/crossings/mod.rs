@@ -2,7 +2,8 @@
 
 mod doors;
 mod forming;
+mod history;
 mod links;
 mod replicas;
-mod history;
 mod table;
+mod way_back;

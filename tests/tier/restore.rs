@@ -96,6 +96,7 @@ fn only_the_owner_writes(former: &Cluster, owner: &Cluster) {
     assert_refused(former, "tier sync", "has taken over the bucket");
     produce(owner, "orders", 400..500);
     json(owner, "tier sync");
+    json(owner, "cluster hold release --yes");
     wait_for("the owner deletes its garbage", DEADLINE, || {
         (json(owner, "tier verify")["unreferenced_objects"] == 0).then_some(())
     });

@@ -55,6 +55,7 @@ fn changed_copy(bucket: &Path, change: impl FnOnce(&mut Checkpoint)) -> tempfile
 
 /// Checks that the records of `topic` outlast a round of retention, which an expiring topic makes visible.
 fn assert_kept(cluster: &Cluster, topic: &str) {
+    json(cluster, "cluster hold release --yes");
     cluster.create_topic("canary", 1, 1, &[&TIERED[..], &["retention.ms=1"]].concat());
     produce(cluster, "canary", 0..50);
     wait_for("retention has run", DEADLINE, || (first_partition(cluster, "canary", "start") > 0).then_some(()));
@@ -92,7 +93,11 @@ fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires()
 
     let new = start("restore-files-expired", 1, &store_in(expired.path()), &[]);
     let unconfirmed = cli(&new, "cluster restore");
-    assert!(!unconfirmed.ok() && unconfirmed.stdout().contains("of topic history at once"), "{}", unconfirmed.stdout());
+    assert!(
+        !unconfirmed.ok() && unconfirmed.stdout().contains("of topic history once the hold ends"),
+        "{}",
+        unconfirmed.stdout()
+    );
     assert_eq!(json(&new, "cluster restore --yes --keep-expired")["expired_bytes"], 0);
     assert_kept(&new, "history");
 }

@@ -38,6 +38,7 @@ pub(super) fn restore(driver: &mut Driver) -> anyhow::Result<&'static str> {
     let cli = driver.cluster.cli.clone();
     let restored = driver.retry(DONE_WITHIN, || cli.run_long(&["cluster", "restore", "--yes"]))?;
     driver.status.say(&format!("cluster restore: {}", restored.trim()));
+    driver.retry(DONE_WITHIN, || cli.run_long(&["cluster", "hold", "release", "--yes"]))?;
     cli.turn_balancer_off()?;
     verify(driver);
     Ok("in the restored cluster")

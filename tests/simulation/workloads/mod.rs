@@ -6,6 +6,7 @@ mod commands;
 mod delays;
 mod groups;
 mod health;
+mod hold;
 mod jobs;
 pub mod link;
 mod list;

@@ -11,6 +11,7 @@ use crate::machine;
 use crate::plan::fault::Kind;
 use crate::report::{self, fail};
 use crate::run::{Run, within};
+use crate::workloads::hold;
 use chaos_checker::chance::Random;
 use futures::future::join_all;
 use highwater_proto::admin::{PartitionVerdict, RecoveryReport};
@@ -98,6 +99,7 @@ impl Story {
         disaster.bring_back(chance).await;
         checks::ready(cluster).await;
         operator::open_lost_partitions(&survivors[0], &report).await;
+        hold::release(&survivors[0]).await;
         self.check_offset().await;
         let writing = join_all(self.ledgers.iter().map(|ledger| ledger.write(|acked| acked >= 3)));
         if tokio::time::timeout(STEP_MAX, writing).await.is_err() {

@@ -11,6 +11,7 @@ use crate::machine::{self, bucket};
 use crate::plan::shape::Roles;
 use crate::report::{self, fail};
 use crate::run::within;
+use crate::workloads::hold;
 use futures::future::{join_all, select_all};
 use highwater_proto::admin::tier_client::TierClient;
 use highwater_proto::admin::{DescribeTierRequest, RestoreRequest};
@@ -41,6 +42,7 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
         others
     };
     let (others, ()) = futures::join!(restoring, unrest::disturb(&site, &mut chance));
+    hold::release(&cluster.nodes()[0]).await;
     futures::join!(join_all(others), load::run(&site, unrest::disturb(&site, &mut chance)));
     load::check_at_rest(&site).await;
     checks::agreement(&cluster, false).await;

@@ -1,0 +1,290 @@
+//! A recovery and a restore take the newest facts, and delete nothing until an operator has seen what would go.
+
+use crate::support::leaders::{partitions, wait_in_sync};
+use crate::support::{Cluster, wait_for};
+use crate::tier::support::*;
+use rdkafka::config::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use serde_json::{Value, json};
+use std::fs;
+use std::ops::Range;
+use tempfile::TempDir;
+
+const KEY: &str = "highwater.tier.encryption.key=the key of this test";
+const NO_DELAY: &str = "group.initial.rebalance.delay.ms=0";
+const SINGLE_OFFSETS: [&str; 3] = ["offsets.topic.num.partitions=3", "offsets.topic.replication.factor=1", NO_DELAY];
+/// Each has another one of three partitions of `__consumer_offsets`.
+const GROUPS: [&str; 3] = ["a", "b", "c"];
+
+fn bucket() -> (TempDir, [String; 1]) {
+    let directory = tempfile::tempdir().unwrap();
+    let store = [format!("highwater.tier.url={}", directory.path().display())];
+    (directory, store)
+}
+
+/// Repeats a command through a node until it succeeds.
+fn until_ok(cluster: &Cluster, node: u16, command: &str) -> String {
+    let mut last_error = String::new();
+    wait_for(command, DEADLINE, || {
+        let finished = cluster.cli(node, &Vec::from_iter(command.split(' ')));
+        if !finished.ok() && finished.stderr() != last_error {
+            last_error = finished.stderr();
+            eprintln!("{command}: {last_error}");
+        }
+        finished.ok().then(|| finished.stdout())
+    })
+}
+
+/// Writes records that are years old, all with one key.
+fn produce_old(cluster: &Cluster, topic: &str, partition: i32, numbers: Range<u64>) {
+    let mut client = ClientConfig::new();
+    client.set("bootstrap.servers", cluster.bootstrap()).set("log_level", "0").set("batch.num.messages", "10");
+    let producer: BaseProducer = client.create().unwrap();
+    for value in numbers.map(|number| format!("{number:0100}")) {
+        let record = BaseRecord::to(topic).partition(partition).key("key").payload(&value);
+        producer.send(record.timestamp(1_700_000_000_000)).unwrap();
+    }
+    producer.flush(DEADLINE).unwrap();
+}
+
+fn lose_majority(cluster: &Cluster) {
+    for node in [2, 3] {
+        cluster.kill(node);
+        fs::remove_dir_all(cluster.node_dir(node).join("data")).unwrap();
+    }
+}
+
+/// Recovers from node 1, which it starts if need be. Returns the plan's warnings.
+fn recover(cluster: &Cluster) -> String {
+    std::thread::scope(|scope| {
+        // This command waits for a node that is ready only after the recovery.
+        scope.spawn(|| cluster.dev(&["start", "1"]));
+        let plan: Value = serde_json::from_str(&until_ok(cluster, 1, "cluster recover --lost 2,3 -o json")).unwrap();
+        json(cluster, &format!("cluster recover --lost 2,3 --execute {}", plan["token"].as_str().unwrap()));
+        eprintln!("{:#}", plan["warnings"]);
+        plan["warnings"].to_string()
+    })
+}
+
+/// Waits until retention has emptied a new topic, which no hold covers.
+fn wait_for_retention(cluster: &Cluster, name: &str) {
+    cluster.create_topic(name, 1, 1, &[]);
+    json(cluster, &format!("topic config set {name} retention.ms=1"));
+    for _ in 0..2 {
+        produce_old(cluster, name, 0, 0..5);
+        wait_until_count(cluster, name, |count| count == 0);
+    }
+}
+
+fn count(cluster: &Cluster, topic: &str) -> usize {
+    until_ok(cluster, 1, &format!("consume {topic} --from-beginning --until-end")).lines().count()
+}
+
+fn wait_until_count(cluster: &Cluster, topic: &str, is_wanted: impl Fn(usize) -> bool) {
+    wait_for(&format!("records of {topic} are deleted"), DEADLINE, || is_wanted(count(cluster, topic)).then_some(()));
+}
+
+fn wait_for_garbage_collection(cluster: &Cluster) {
+    wait_for("the garbage is gone", DEADLINE, || {
+        (json(cluster, "tier verify")["unreferenced_objects"] == 0).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_survivor_that_was_down_adopts_all_that_the_checkpoint_knows() {
+    let (_bucket, store) = bucket();
+    let cluster = start("back-adopts", 3, &store, &[KEY, NO_DELAY]);
+    for command in ["user create eve --generate", "acl add eve may read topic archive"] {
+        cli(&cluster, command).assert_ok(command);
+    }
+    cluster.create_topic("archive", 1, 3, &TIERED);
+    json(&cluster, "tier sync");
+    cluster.stop(1);
+    until_ok(&cluster, 2, "broker config set default log.retention.ms=-1");
+    produce_old(&cluster, "archive", 0, 0..200);
+    for command in [
+        "user delete eve",
+        "acl remove eve may read topic archive",
+        "user create alice --generate",
+        "acl add alice may read topic archive",
+        "quota set --user alice producer_byte_rate=1000000",
+        "group config set workers share.auto.offset.reset=earliest",
+        "group reset-offsets billing --topic archive --to-offset 150 --execute",
+        "consume archive --share workers --max 20",
+        "tier sync",
+    ] {
+        until_ok(&cluster, 2, command);
+    }
+    let lists = ["user list", "acl list", "quota list", "broker config list default", "group config list workers"];
+    let saved = lists.map(|list| until_ok(&cluster, 2, list));
+    lose_majority(&cluster);
+
+    let warnings = recover(&cluster);
+    wait_for_retention(&cluster, "canary");
+    assert_eq!(count(&cluster, "archive"), 200);
+    assert_eq!(lists.map(|list| until_ok(&cluster, 1, list)), saved);
+    for words in ["changed ACLs", "2 changed users", "log.retention.ms", "billing and workers"] {
+        assert!(warnings.contains(words), "{words}");
+    }
+    let described = until_ok(&cluster, 1, "group describe billing");
+    assert!(described.contains("150"), "the offsets count before they can be written: {described}");
+
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    wait_in_sync(&cluster, "__consumer_offsets");
+    until_ok(&cluster, 1, "cluster hold release --yes");
+    wait_for_garbage_collection(&cluster);
+    (1..=3).for_each(|node| {
+        cluster.stop(node);
+        cluster.start_node(node);
+        wait_in_sync(&cluster, "__consumer_offsets");
+    });
+    assert_eq!(count(&cluster, "archive"), 200);
+    assert_eq!(consume(&cluster, "archive --group billing"), Vec::from_iter(150..200));
+    assert_eq!(until_ok(&cluster, 1, "consume archive --share workers --max 1").trim().parse(), Ok(20));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_survivor_without_a_bucket_deletes_nothing_until_the_hold_ends() {
+    let cluster = start("back-holds", 3, &[], &[&SINGLE_OFFSETS[..], &["log.cleaner.backoff.ms=100"]].concat());
+    cluster.create_topic("aged", 3, 1, &[]);
+    cluster.create_topic("keyed", 3, 1, &["cleanup.policy=compact", "internal.segment.bytes=2048"]);
+    cluster.create_topic("read", 1, 3, &[]);
+    produce(&cluster, "read", 0..5);
+    for group in GROUPS {
+        consume(&cluster, &format!("read --group {group} --from-beginning"));
+    }
+    let surviving = ["aged", "keyed"].map(|topic| {
+        (topic, partitions(&cluster, topic).unwrap().iter().position(|(leader, _)| *leader == 1).unwrap() as i32)
+    });
+    lose_majority(&cluster);
+    // From here on, node 1 would not hear of a longer retention.
+    until_ok(&cluster, 1, "cluster recover --lost 2,3");
+    surviving.iter().for_each(|(topic, partition)| produce_old(&cluster, topic, *partition, 0..100));
+
+    let warnings = recover(&cluster);
+    wait_for_retention(&cluster, "canary");
+    let [aged, keyed] = surviving.map(|(topic, partition)| format!("{topic} --partition {partition}"));
+    assert_eq!([count(&cluster, &aged), count(&cluster, &keyed)], [100, 100]);
+    assert!(warnings.contains("The progress of these groups is LOST") && !warnings.contains("FINALIZES"));
+    let is_shown = || cli(&cluster, "doctor -o json").stdout().contains("highwater cluster hold release");
+    assert!(is_shown());
+    let report = json(&cluster, "cluster hold release --dry-run");
+    assert_eq!(
+        [&report["topics"][0]["expired_records"], &report["topics"][1]["compacts"]],
+        [&json!(100), &json!(true)]
+    );
+    eprintln!("{}", cli(&cluster, "cluster hold status").assert_ok("status").stdout());
+    assert_refused(&cluster, "cluster hold release --yes", "--allow-unknown");
+    assert_refused(&cluster, "cluster hold release --allow-unknown", "confirm with --yes");
+    assert_refused(&cluster, "cluster hold release --topic absent --yes", "does not exist");
+
+    assert_eq!(json(&cluster, "cluster hold release --topic keyed --allow-unknown --yes")["released"], true);
+    wait_until_count(&cluster, &keyed, |count| count < 100);
+    assert_eq!(count(&cluster, &aged), 100);
+    json(&cluster, "cluster hold release --allow-unknown --yes");
+    wait_until_count(&cluster, &aged, |count| count == 0);
+    assert!(!is_shown());
+    assert_eq!(json(&cluster, "cluster hold release --yes")["released"], false);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn lost_offsets_return_from_a_checkpoint_that_outlasts_the_hold() {
+    let (_bucket, store) = bucket();
+    let cluster = start("back-offsets", 3, &store, &SINGLE_OFFSETS);
+    cluster.create_topic("t", 1, 3, &TIERED);
+    produce(&cluster, "t", 0..50);
+    for group in GROUPS {
+        until_ok(&cluster, 1, &format!("group reset-offsets {group} --topic t --to-offset 40 --execute"));
+    }
+    json(&cluster, "tier sync");
+    lose_majority(&cluster);
+    recover(&cluster);
+    let released = cli(&cluster, "cluster hold release --allow-unknown --yes");
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    wait_in_sync(&cluster, "t");
+    until_ok(&cluster, 1, "topic elect __consumer_offsets --unclean --yes");
+    for group in GROUPS {
+        assert_eq!(
+            consume(&cluster, &format!("t --group {group} --from-beginning")),
+            Vec::from_iter(40..50),
+            "{group}"
+        );
+    }
+    released.assert_ok("the release");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_mirror_that_was_promoted_meanwhile_takes_writes_and_secrets_need_their_key() {
+    let ((_bucket, store), source) = (bucket(), Cluster::start("back-source", 1, &[]));
+    source.create_topic("t", 1, 1, &[]);
+    produce(&source, "t", 0..10);
+    let cluster = start("back-promoted", 3, &store, &[]);
+    until_ok(
+        &cluster,
+        1,
+        &format!("mirror create old --source {} --topics t --replication-factor 3", source.bootstrap()),
+    );
+    wait_for("the copy is complete", DEADLINE, || (count(&cluster, "t") == 10).then_some(()));
+    wait_in_sync(&cluster, "t");
+    json(&cluster, "tier sync");
+    cluster.stop(1);
+    for command in ["mirror failover old --yes", "user create alice --generate", "tier sync"] {
+        until_ok(&cluster, 2, command);
+    }
+    produce(&source, "t", 100..110);
+    lose_majority(&cluster);
+
+    let warnings = recover(&cluster);
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    wait_in_sync(&cluster, "t");
+    produce(&cluster, "t", 10..20);
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..20));
+    assert!(warnings.contains("mirrors were promoted") && warnings.contains("secret configs cannot be adopted"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_restore_keeps_expired_records_and_newer_checkpoints_until_the_hold_ends() {
+    let (_bucket, store) = bucket();
+    let rarely = ["log.retention.check.interval.ms=3600000", "highwater.tier.checkpoint.retention.ms=3600000"];
+    let lost = start("back-lost", 1, &store, &rarely);
+    lost.create_topic("aged", 1, 1, &TIERED);
+    json(&lost, "tier sync");
+    produce_old(&lost, "aged", 0, 0..100);
+    let checkpoint = json(&lost, "tier sync")["checkpoint"].clone();
+    lost.create_topic("later", 1, 1, &TIERED);
+    json(&lost, "tier sync");
+    produce_old(&lost, "later", 0, 0..30);
+    json(&lost, "tier sync");
+    assert_eq!([count(&lost, "aged"), count(&lost, "later")], [100, 30]);
+    drop(lost);
+
+    let cluster = start("back-restored", 1, &store, &[]);
+    let restored = json(&cluster, &format!("cluster restore --yes --checkpoint {checkpoint}"));
+    let own = json(&cluster, "tier sync")["checkpoint"].clone();
+    wait_for_retention(&cluster, "canary");
+    assert_eq!(count(&cluster, "aged"), 100);
+    assert_eq!(restored["holds_deletions"], true);
+    wait_for("newer checkpoints expire during the hold", DEADLINE, || {
+        let refusal = cli(&cluster, &format!("cluster restore --dry-run --checkpoint {own}")).stderr();
+        refusal.contains("is not kept").then_some(())
+    });
+    let report = json(&cluster, "cluster hold status");
+    assert_eq!(
+        [&report["topics"][0]["expired_records"], &report["topics_with_garbage"]],
+        [&json!(100), &json!(["later"])]
+    );
+
+    assert_eq!(json(&cluster, "cluster restore --yes --topic later")["holds_deletions"], true);
+    wait_for_retention(&cluster, "second-canary");
+    assert_eq!(count(&cluster, "later"), 30);
+    json(&cluster, "topic config set later retention.ms=-1");
+    assert_eq!(json(&cluster, "cluster hold release --yes")["topics"][1]["expired_records"], 0);
+    wait_until_count(&cluster, "aged", |count| count == 0);
+    wait_for_garbage_collection(&cluster);
+    assert_eq!(count(&cluster, "later"), 30);
+}
