@@ -39,7 +39,7 @@ configs! {
     QUOTA_WINDOW_SECONDS: u64 = define("quota.window.size.seconds", "1", POSITIVE);
     /// The kernel's receive buffer for each client, on a node with less than 4 GiB of memory. With -1, and on larger
     /// nodes, the kernel chooses.
-    SOCKET_RECEIVE_BUFFER_BYTES: Option<usize> = define("socket.receive.buffer.bytes", "102400", INT);
+    SOCKET_RECEIVE_BUFFER_BYTES: Option<usize> = define("socket.receive.buffer.bytes", "102400", INT).dynamic();
     /// The largest request accepted. Unless this is set, it is at most a sixteenth of the node's memory.
     SOCKET_REQUEST_MAX_BYTES: usize = define("socket.request.max.bytes", "104857600", int(1_024, I32));
 }

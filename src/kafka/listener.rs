@@ -151,7 +151,9 @@ impl Acceptor {
 
     fn set_options(&self, stream: &TcpStream) -> io::Result<()> {
         if !self.is_replica && highwater_budget::node::limit().bytes < LARGE_NODE_BYTES {
-            let receive_bytes = self.services.config.kafka.get(SOCKET_RECEIVE_BUFFER_BYTES);
+            let (image, node) = (self.services.quorum.image(), &self.services.config);
+            let receive_bytes =
+                ConfigLayers::new(&image.configs, &node.kafka, node.node_id).get(SOCKET_RECEIVE_BUFFER_BYTES);
             // Some sandboxed kernels lack these options, and the client is served all the same.
             let _ = network::limit_buffers(stream, memory::unsent_bytes_max(), receive_bytes);
         }

@@ -88,6 +88,7 @@ pub fn check_configs_at_level_four(nodes: &FixedNodes) {
     }
     let change = ["group", "config", "set", "workers", "highwater.share.order=key"];
     assert!(run(&change).stderr().contains("cluster upgrade finalize"));
+    cli(nodes, "broker config set 2 socket.receive.buffer.bytes=65536");
     let long_lock = ["group", "config", "set", "workers", "share.record.lock.duration.ms=3600000"];
     assert!(run(&long_lock).stderr().contains("cluster upgrade finalize"), "0.4.0 would cut the lock to a minute");
     check_that_only_gated_items_fail(nodes);
