@@ -171,7 +171,7 @@ fn a_link_neither_deletes_nor_cuts_a_protected_topic() {
         ("~highwater topic describe t", "retention.ms=999999999"),
         ("!highwater mirror delete old --delete-copies --accept-loss", "is protected"),
         ("highwater topic describe plain; highwater mirror failover old --yes; seq 5 | other highwater produce t", ""),
-        ("!NEW=$HIGHWATER_BOOTSTRAP; other highwater mirror reverse back --source $NEW --cut-tail", "is protected"),
+        ("!NEW=$HIGHWATER_BOOTSTRAP; other highwater mirror reverse back --source $NEW --topics t --cut-tail", "is protected"),
         ("seq 1 | other highwater produce t; other highwater consume t -b -e | wc -l", "16"),
     ]);
 }

@@ -205,16 +205,15 @@ fn one_replica_on_two_nodes(name: &str, bucket: &Path) -> (Cluster, String, Stri
 }
 
 #[test]
-fn the_end_of_tiering_names_the_records_that_a_follower_lacks() {
+fn the_end_of_tiering_loses_no_records_that_only_a_follower_lacks() {
     let bucket = tempfile::tempdir().unwrap();
     let (cluster, old, new) = one_replica_on_two_nodes("tier-off-follower", bucket.path());
     cli(&cluster, &format!("topic reassign t -r {old},{new}")).assert_ok("topic reassign");
     let off = "topic config set t remote.storage.enable=false remote.log.delete.on.disable=true";
     let told = cli(&cluster, &format!("{off} --validate-only")).assert_ok(off).stderr();
-    assert!(told.contains("deletes offsets 0 to 59 of t-0"), "{told}");
-    assert!(told.contains(&format!("node {old} has t-0 from offset 0 on")), "{told}");
+    assert_eq!(told, "", "node {old} has all records");
 
-    // The advice works without the bucket's records.
+    // That holds without the bucket's records too.
     remove_all(&bucket.path().join(partition_directory(&cluster, "t")), "segment");
     cli(&cluster, &format!("topic reassign t -r {old}")).assert_ok("topic reassign");
     cli(&cluster, off).assert_ok(off);

@@ -6,6 +6,7 @@ use highwater_admin_api::ranges::in_words;
 use highwater_backup::service::TierService;
 use highwater_ids::TopicId;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::losses::LossyChange;
 use highwater_proto::admin::mirrors_server::Mirrors;
 use highwater_proto::admin::tier_server::Tier;
@@ -62,9 +63,11 @@ async fn of_bucket(inquiry: &Inquiry, tier: &TierService, change: &ConfigChange)
     };
     let (described, mut lost, mut fullest) = (described.into_inner(), Vec::new(), Vec::new());
     for (one, disks) in described.partitions.iter().zip(described.disks.chunk_by(|a, b| a.partition == b.partition)) {
-        // Any replica may lead next, and the others then follow its log start. One that is silent may lack all records.
+        // A silent replica may lack all records. Below level 6 any replica may lead next, and its start then counts.
         let starts = disks.iter().map(|disk| disk.start).chain([one.log.as_ref().map(|log| log.local_start)]);
-        let end = starts.map(|start| start.unwrap_or(i64::MAX)).fold(0, i64::max).min(one.tiered_end);
+        let starts = starts.map(|start| start.unwrap_or(i64::MAX));
+        let kept_from = if inquiry.image.allows(Feature::TierNotes) { starts.min() } else { starts.max() };
+        let end = kept_from.unwrap_or(i64::MAX).min(one.tiered_end);
         if one.start < end {
             let lowest = disks.iter().filter_map(|disk| Some((disk.start?.max(one.start), disk.node))).min();
             if let Some((start, node)) = lowest.filter(|(start, _)| *start < end) {

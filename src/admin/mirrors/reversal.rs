@@ -100,6 +100,18 @@ impl Reversal<'_> {
     /// Names the cuts that cannot be made, and those that take more than the records that differ.
     fn report_limits(&self, losses: &Losses, report: &mut Report) {
         let image = self.links.image();
+        for topic in topics_of(&losses.tails).into_iter().chain(topics_of(&losses.heads)) {
+            if image.is_protected(topic) {
+                let remedy = "Save the records that you need, and set highwater.protected=false.";
+                report.add(
+                    Severity::Error,
+                    "topic",
+                    topic,
+                    "It is protected, and would lose records.".to_string(),
+                    remedy,
+                );
+            }
+        }
         let copy_again = "Save the records that you need, delete the topic here, and let a link copy it again.";
         for (name, id, common_end) in self.plan.partitions() {
             if let Some(refusal) = self.plan.rejoining.get(&id).and(image.require(Feature::MirrorRejoin).err()) {

@@ -192,6 +192,7 @@ impl Change<'_> {
             Some(partition) if partition.fault.is_none() && partition.reversal.is_some_and(is_cut) => return Ok(()),
             _ => return refused(format!("another command has changed {}-{}", self.name_of(id.topic), id.partition)),
         }
+        self.image.require_unprotected(&self.name_of(id.topic), "its tail cannot be cut off")?;
         self.check_untiered(std::iter::once((id, common_end)))?;
         self.edit_partition(id, |partition| {
             partition.unseal();
