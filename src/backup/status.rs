@@ -17,16 +17,24 @@ use tonic::Status;
 /// Returns the tiered topics in the order of their names, or only `wanted` unless that is empty.
 pub(crate) fn tiered_topics(image: &Image, wanted: &str) -> Result<Vec<Arc<Topic>>, Status> {
     if wanted.is_empty() {
-        let names = image.topic_ids.keys().filter(|name| image.configs.is_tiered(name));
+        let names = image.topic_ids.keys().filter(|name| uses_bucket(image, name));
         return Ok(names.filter_map(|name| image.topic_by_name(name).cloned()).collect());
     }
     let topic = errors::find_topic(image, wanted)?;
-    if !image.configs.is_tiered(wanted) {
+    if !uses_bucket(image, wanted) {
         return Err(Status::failed_precondition(format!(
             "topic {wanted} is not tiered; set remote.storage.enable=true"
         )));
     }
     Ok(vec![topic.clone()])
+}
+
+/// A topic whose tiering was turned off needs the bucket until its replicas are whole.
+fn uses_bucket(image: &Image, name: &str) -> bool {
+    let is_ending = |topic: &Arc<Topic>| {
+        (0..).take(topic.partitions.len()).any(|it| image.tier_ending(TopicPartition::new(topic.id, it)).is_some())
+    };
+    image.configs.is_tiered(name) || image.topic_by_name(name).is_some_and(is_ending)
 }
 
 pub(crate) async fn describe(cluster: &TierCluster, topic: &str) -> Result<DescribeTierResponse, Status> {
