@@ -4,7 +4,6 @@ use super::Partition;
 use super::state::actions::PendingActions;
 use super::state::integrity::Step;
 use super::state::role::Role;
-use super::state::tier::common_end;
 use super::state::{PartitionState, epoch_before};
 use crate::error::FollowError;
 use crate::request::{Fetched, Position};
@@ -89,11 +88,9 @@ impl Partition {
             state.role.note_leader_log(epoch, fetched.log_start, fetched.compaction.removed_tombstones_end);
             actions.tier = state.tier.is_none() && self.missing_head_in(state).is_some();
             let mut flush = false;
-            // A tiered replica keeps its committed records until it has seen them in the bucket itself.
-            let kept_from = state.tiered().and_then(|(tier, copy)| {
-                let committed_end = || common_end(&self.node.image.load(), self.id, copy).min(copy.high_watermark);
-                (copy.role.is_in_sync() || committed_end() >= fetched.log_start).then(|| tier.deleted_end())
-            });
+            // A tiered replica keeps its records until it has seen them in the bucket itself. They are the partition's,
+            // because the leader has compared the epoch of the last one with its log or with the bucket.
+            let kept_from = state.tier.as_ref().map(|tier| tier.deleted_end());
             let leader_start = kept_from.map_or(fetched.log_start, |kept| kept.min(fetched.log_start));
             let log = following(&mut state.log, &state.role, epoch)?;
             let (start_before, before) = (log.log_start(), log.log_end());
