@@ -94,16 +94,19 @@ fn wait_for_garbage_collection(cluster: &Cluster) {
 #[ignore = "slow: .ci/slow runs it"]
 fn a_survivor_that_was_down_adopts_all_that_the_checkpoint_knows() {
     let (_bucket, store) = bucket();
-    let cluster = start("back-adopts", 3, &store, &[KEY, NO_DELAY]);
+    let cluster = start("back-adopts", 3, &store, &[KEY, NO_DELAY, "highwater.stray.retention.ms=1"]);
     for command in ["user create eve --generate", "acl add eve may read topic archive"] {
         cli(&cluster, command).assert_ok(command);
     }
     cluster.create_topic("archive", 1, 3, &TIERED);
+    cluster.create_topic("deleted", 1, 3, &[]);
+    produce(&cluster, "deleted", 0..5);
     json(&cluster, "tier sync");
     cluster.stop(1);
     until_ok(&cluster, 2, "broker config set default log.retention.ms=-1");
     produce_old(&cluster, "archive", 0, 0..200);
     for command in [
+        "topic delete deleted",
         "user delete eve",
         "acl remove eve may read topic archive",
         "user create alice --generate",
@@ -124,9 +127,10 @@ fn a_survivor_that_was_down_adopts_all_that_the_checkpoint_knows() {
     wait_for_retention(&cluster, "canary");
     assert_eq!(count(&cluster, "archive"), 200);
     assert_eq!(lists.map(|list| until_ok(&cluster, 1, list)), saved);
-    for words in ["changed ACLs", "2 changed users", "log.retention.ms", "billing and workers"] {
+    for words in ["changed ACLs", "2 changed users", "log.retention.ms", "billing, workers"] {
         assert!(warnings.contains(words), "{words}");
     }
+    assert_eq!(json(&cluster, "cluster hold status")["stray_directories"], 1);
     let described = until_ok(&cluster, 1, "group describe billing");
     assert!(described.contains("150"), "the offsets count before they can be written: {described}");
 
@@ -142,6 +146,38 @@ fn a_survivor_that_was_down_adopts_all_that_the_checkpoint_knows() {
     assert_eq!(count(&cluster, "archive"), 200);
     assert_eq!(consume(&cluster, "archive --group billing"), Vec::from_iter(150..200));
     assert_eq!(until_ok(&cluster, 1, "consume archive --share workers --max 1").trim().parse(), Ok(20));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_survivor_that_missed_new_files_adopts_their_bucket_and_their_retention() {
+    let (bucket, cluster) = (tempfile::tempdir().unwrap(), start("back-files", 3, &[], &[]));
+    for node in 1..=3 {
+        cluster.kill(node);
+        let mut added = format!("[kafka]\n\"highwater.tier.url\" = {:?}\n", bucket.path());
+        added += if node == 1 { "" } else { "\"log.retention.ms\" = -1\n" };
+        let file = cluster.node_dir(node).join("highwater.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("[kafka]\n", &added)).unwrap();
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.start_node(2));
+        cluster.start_node(3);
+    });
+    until_ok(
+        &cluster,
+        2,
+        "topic create archive --partitions 1 --replication-factor 2 --config remote.storage.enable=true",
+    );
+    produce_old(&cluster, "archive", 0, 0..20);
+    until_ok(&cluster, 2, "tier sync");
+    lose_majority(&cluster);
+
+    let warnings = recover(&cluster);
+    cli(&cluster, "topic describe archive").assert_ok("the topic is back");
+    assert!(warnings.contains("retention.ms=-1 will be set on topic archive"));
+    until_ok(&cluster, 1, "cluster hold release --yes");
+    wait_for_retention(&cluster, "canary");
+    assert_eq!(count(&cluster, "archive"), 20);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::storage;
 use highwater_tier::probe;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The time in which the store must respond.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,8 +22,8 @@ pub enum BucketView {
     Unused,
     /// The reason why the bucket cannot be used. The cluster gives it up, until an operator claims it.
     Unusable(String),
-    /// The highest number, and the newest checkpoint that is not damaged.
-    Read { newest_number: u64, saved: Option<Box<SavedState>> },
+    /// The store's id, the highest number, and the newest checkpoint that is not damaged.
+    Read { store_id: Uuid, newest_number: u64, saved: Option<Box<SavedState>> },
 }
 
 pub struct SavedState {
@@ -38,23 +39,34 @@ pub struct SavedState {
 
 impl BucketView {
     pub async fn read(bucket: Option<&Bucket>, image: &Image) -> BucketView {
-        if image.tiers.bucket.ownership != Ownership::Owned {
+        let state = &image.tiers.bucket;
+        if state.ownership == Ownership::Owned {
+            return BucketView::read_store(bucket, image).await;
+        }
+        if !(state.ownership.is_new() || state.is_restoring()) {
             return BucketView::Unused;
         }
+        // The lost nodes may have claimed the bucket, or completed its restore, after the last contact.
+        let view = BucketView::read_store(bucket, image).await;
+        let is_claimed =
+            view.saved().is_some_and(|saved| saved.is_newer && saved.checkpoint.header.index > image.index);
+        if is_claimed { view } else { BucketView::Unused }
+    }
+
+    async fn read_store(bucket: Option<&Bucket>, image: &Image) -> BucketView {
         let reading = async {
-            let bucket = bucket.ok_or("this node has no highwater.tier.url")?;
-            if probe::read(bucket.store()).await.map_err(|error| error.to_string())?
-                != Some(image.tiers.bucket.store_id)
-            {
+            let (bucket, state) = (bucket.ok_or("this node has no highwater.tier.url")?, &image.tiers.bucket);
+            let probed = probe::read(bucket.store()).await.map_err(|error| error.to_string())?;
+            let Some(store_id) = probed.filter(|id| state.ownership.is_new() || *id == state.store_id) else {
                 return Err("this node's highwater.tier.url names another store".to_string());
-            }
+            };
             let listing = storage::list(bucket).await.map_err(|error| error.to_string())?;
             let newest = storage::newest(bucket, &listing).await.map_err(|error| error.to_string())?;
             let saved = match newest {
                 Some((number, checkpoint)) => Some(Box::new(complete(bucket, image, number, checkpoint).await?)),
                 None => None,
             };
-            Ok(BucketView::Read { newest_number: storage::newest_number(&listing), saved })
+            Ok(BucketView::Read { store_id, newest_number: storage::newest_number(&listing), saved })
         };
         let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
         read.unwrap_or_else(|_| Err("the store does not respond".to_string())).unwrap_or_else(BucketView::Unusable)

@@ -36,12 +36,13 @@ pub(super) fn merge(image: &mut Image, view: &BucketView, files: BrokerFiles) ->
                  later."
             ));
         }
-        BucketView::Read { newest_number, saved } => {
+        BucketView::Read { store_id, newest_number, saved } => {
             if saved.as_ref().map_or(0, |saved| saved.number) < *newest_number {
                 warnings.push(format!("Checkpoint {newest_number} is damaged, so its changes cannot be adopted."));
             }
             warnings.extend(saved.as_ref().map(|saved| adopt(image, saved, files)).unwrap_or_default());
             let state = &mut image.tiers.bucket;
+            (state.ownership, state.store_id) = (Ownership::Owned, *store_id);
             state.accepted_checkpoint = state.accepted_checkpoint.max(*newest_number);
             state.inherited_checkpoint = state.accepted_checkpoint;
         }
