@@ -7,7 +7,9 @@ use super::registry::PartitionRegistry;
 use highwater_ids::*;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
 use highwater_metadata::command::{DamageReport, MetadataError};
+use highwater_metadata::history::HistoryChange;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::purges::{LeadersChange, Resignation};
 use highwater_metadata::share_state::key_of;
 use highwater_platform::{clock, random, threads};
@@ -148,9 +150,19 @@ async fn report(node: &ReplicaContext, controller: &dyn ControllerChannel, damag
     if reports.is_empty() {
         return;
     }
-    let intent = Intent::ReportDamage { broker: node.broker, epoch: node.epoch(), reports };
+    let intent = Intent::ReportDamage { broker: node.broker, epoch: node.epoch(), reports: reports.clone() };
     match controller.submit(intent, ANSWER_TIMEOUT).await {
         Ok(IntentAnswer::Results(results)) if results.len() == partitions.len() => {
+            // A last copy will give the offsets of its lost records to new ones. The broker is still fenced.
+            let is_last = Err(MetadataError::NoOtherReplica(node.broker).into());
+            let last = (0..results.len()).filter(|at| results[*at] == is_last);
+            let forks = Vec::from_iter(last.filter_map(|at| partitions[at].fork_of_lost_end(reports[at].leader_epoch)));
+            let is_due = !forks.is_empty() && node.image.load().allows(Feature::Forks);
+            let change = HistoryChange { forks, groups: Vec::new() };
+            if is_due && let Err(error) = controller.submit(change.into(), ANSWER_TIMEOUT).await {
+                logging::warn!(%error, "lost records could not be reported to the controller; trying again");
+                return;
+            }
             for (partition, result) in partitions.iter().zip(&results) {
                 if partition.on_damage_answer(result)
                     && let Some((_, at)) = damaged.get_mut(&partition.id)

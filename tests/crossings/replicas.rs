@@ -236,6 +236,20 @@ fn two_replicas_that_start_with_damage_lose_no_record() {
 }
 
 #[test]
+fn a_group_goes_back_when_the_only_copy_has_lost_its_end() {
+    let mut story = Story::new("lost-end", 1, &[]);
+    story.write(0..6);
+    story.commit("g", 6);
+    story.0.stop(1);
+    story.0.forget(1);
+    let bytes = fs::read(story.segment(1, "t")).unwrap();
+    fs::write(story.segment(1, "t"), &bytes[..bytes.len() / 2]).unwrap();
+    story.0.start(1, Under::Shim);
+    story.write(3..10);
+    assert_eq!(wait_for("the offset", DEADLINE, || story.committed("g")), Offset::Offset(3));
+}
+
+#[test]
 fn a_bad_sector_in_an_index_stops_neither_reads_nor_writes() {
     let mut story = Story::new("bad-index", 1, &["index.interval.bytes=1", "segment.index.bytes=72"]);
     story.write(0..10);
@@ -254,7 +268,10 @@ fn a_leader_with_a_full_disk_stays_eligible() {
     let (leader, follower) = story.pair("t");
     story.0.stop(follower);
     story.wait_alone("t", leader);
-    story.0.kill(leader);
+    story.0.stop(leader);
+    story.0.forget(leader);
+    // The start needs space to make this index again.
+    fs::remove_file(story.segment(leader, "t").with_extension("timeindex")).unwrap();
     let below = story.segment(leader, "t").parent().unwrap().to_path_buf();
     story.0.set_faults(leader, &[Fault::Full { below, bytes: 0 }]);
     story.0.start(leader, Under::Shim);

@@ -11,7 +11,9 @@ use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::scrub::{ScrubCursor, ScrubProgress};
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::group_partition::is_internal;
+use highwater_metadata::history::ForkReport;
 use highwater_metadata::intent::IntentError;
+use highwater_metadata::share_state::key_of;
 use highwater_platform::{clock, simulated};
 use std::ops::Range;
 
@@ -104,6 +106,7 @@ impl Partition {
         self.update(|state, actions| {
             let Some(log) = state.log.as_mut() else { return };
             let end = log.log_end();
+            state.integrity.has_lost_end = end < known;
             if end < known && log.damage().is_none() {
                 simulated::reached("log ends below its high watermark");
                 let reason = format!("the log ends at {end}, below the high watermark {known} known before the stop");
@@ -123,6 +126,20 @@ impl Partition {
     pub(crate) fn damage_report(&self) -> Option<Option<DamageReport>> {
         let state = &mut *self.state.lock();
         state.integrity.report(self.id, state.log.as_ref().and_then(PartitionLog::damage), state.role.epoch())
+    }
+
+    /// Returns the fork that this log makes if it leads after `epoch`, because it has lost acknowledged records.
+    pub(crate) fn fork_of_lost_end(&self, epoch: LeaderEpoch) -> Option<ForkReport> {
+        let state = self.state.lock();
+        let log = state.log.as_ref().filter(|_| state.integrity.has_lost_end)?;
+        let (end, last_epoch) = (log.log_end().0, log.latest_epoch().map_or(-1, |(epoch, _)| epoch.0));
+        Some(ForkReport {
+            partition: Some(key_of(self.id)),
+            leader_epoch: epoch.0,
+            fork_epoch: epoch.0,
+            end,
+            last_epoch,
+        })
     }
 
     /// Handles the controller's answer to a report. Returns true if it refuses, which it does as long as no other

@@ -11,6 +11,12 @@ impl Change<'_> {
             if let Some(id) = partition_of(&report.partition).filter(|id| self.is_led_in(*id, report.leader_epoch)) {
                 let end = (LeaderEpoch(report.last_epoch), Offset(report.end.max(0)));
                 self.image.history.close(id, LeaderEpoch(report.fork_epoch), end);
+                // Without a leader, the report is from the last eligible replica, which has lost the end of its log.
+                if self.image.partition(id).is_some_and(|partition| partition.leader.is_none()) {
+                    let uploaded_end = self.image.tiers.partitions.get(&id).map_or(Offset::ZERO, |it| it.covered_end());
+                    self.image.note_fork(id, LeaderEpoch(report.leader_epoch), Some(end.1.max(uploaded_end)));
+                    self.image.note_lost_progress(id);
+                }
             }
         }
         for report in change.groups {

@@ -27,6 +27,8 @@ pub(crate) struct Integrity {
     awaited: Option<Vec<BrokerId>>,
     /// The followers whose fetches have shown that they lack the damaged records too.
     lacking: Vec<BrokerId>,
+    /// The log has ended below its stored high watermark at this start, and no report has had a response since.
+    pub has_lost_end: bool,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
     holds_ready: Option<ReadyHold>,
     last_checked_at: Option<Instant>,
@@ -62,7 +64,7 @@ impl Integrity {
     }
 
     pub(crate) fn release_ready(&mut self) {
-        self.holds_ready = None;
+        (self.holds_ready, self.has_lost_end) = (None, false);
     }
 
     /// Decides the next step for noted damage.
