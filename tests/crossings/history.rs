@@ -222,6 +222,27 @@ fn progress_that_an_unclean_election_has_lost_is_no_fresh_start() {
 }
 
 #[test]
+fn progress_that_is_damaged_on_all_replicas_is_no_fresh_start() {
+    let cluster = Cluster::start("history-damage", 1, &SETTINGS);
+    cluster.create_topic("jobs", 1, 1, &[]);
+    run(&cluster, "seq 5 | highwater produce jobs");
+    leave_jobs_waiting(&cluster);
+    commit(&consumer(&cluster, "intact", "latest"), 7);
+    cluster.stop(1);
+    let mut logs = fs::read_dir(cluster.node_dir(1).join("data/partitions")).unwrap().flatten();
+    let log = logs.find(|log| log.file_name().to_string_lossy().starts_with(OFFSETS)).unwrap();
+    let segment = log.path().join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    while let Some(at) = bytes.windows(7).position(|name| name == b"readers" || name == b"workers") {
+        bytes[at..at + 7].fill(0);
+    }
+    fs::write(segment, bytes).unwrap();
+    cluster.start_node(1);
+    assert_no_job_is_skipped(&cluster);
+    assert_eq!(committed(&cluster, "intact"), Offset::Offset(7));
+}
+
+#[test]
 fn a_topic_that_is_recreated_while_the_coordinator_is_down_has_no_offsets() {
     let cluster = start("history-recreated", "1");
     commit(&consumer(&cluster, "readers", "latest"), 5);
