@@ -181,7 +181,7 @@ impl Machine {
         self.runs.take(offsets.clone(), |_| true);
         self.end = self.end.max(offsets.end);
         let (member, until) = (claim.member.clone(), now + rules.lock_duration);
-        let state = State::Acquired { member, until, session, is_renewed: false };
+        let state = State::Acquired { member, until, session, is_renewed: run.needs_renewals() };
         self.lock(Run { offsets: offsets.clone(), state, delivery_count });
         self.counts.acquired += count.unsigned_abs();
         self.counts.redelivered += if delivery_count > 1 { count.unsigned_abs() } else { 0 };
@@ -335,6 +335,10 @@ impl Machine {
             // Kafka's code depends on whether any records are in flight.
             let error = if self.unfinished().total() > 0 { ShareError::NeverAcquired } else { ShareError::NotHeld };
             return Err(error(next.max(self.end)));
+        }
+        // Workers renew a record from their buffer before they start on it, and its key may have gone on.
+        if self.is_ordered() && acknowledgement.kind == Kind::Renew && acknowledgement.offsets.start < next {
+            return Err(ShareError::NotHeld(acknowledgement.offsets.start));
         }
         // A client may report gaps that this broker has skipped itself.
         let may_be_finished = acknowledgement.kind == Kind::Gap;

@@ -74,6 +74,13 @@ impl Run {
         }
     }
 
+    /// Whether the member renewed the lock at a former leader, and has not done so here. It may have fetched the record
+    /// again, but Java's client does that in the background while the job still runs.
+    pub(crate) fn needs_renewals(&self) -> bool {
+        use LockSession::{OfFormerLeader, Resumed};
+        matches!(self.state, State::Acquired { session: OfFormerLeader | Resumed, is_renewed: true, .. })
+    }
+
     /// Returns the deliveries that count against the limit. A change of leader is no failure of the record.
     pub(crate) fn counted_deliveries(&self) -> i16 {
         (self.delivery_count - i16::from(self.session() == Some(LockSession::OfFormerLeader))).max(0)

@@ -24,7 +24,7 @@ impl Machine {
         let mut found = BTreeMap::<_, Vec<i64>>::new();
         for run in self.runs.held().take_while(|_| self.is_ordered()) {
             if let State::Acquired { member, session, is_renewed, .. } = &run.state {
-                let epoch = (*session != LockSession::OfFormerLeader).then_some(epoch.0);
+                let epoch = (*session != LockSession::OfFormerLeader && !run.needs_renewals()).then_some(epoch.0);
                 found.entry((member, *is_renewed, epoch)).or_default().extend(run.offsets.start.0..run.offsets.end.0);
             }
         }
@@ -60,10 +60,11 @@ impl Machine {
     pub(crate) fn strand(&mut self, member: &str) {
         let held = self.runs.held().take_while(|_| self.is_ordered());
         for mut run in Vec::from_iter(held.filter(|run| run.is_held_by(member)).cloned()) {
+            let lost = if run.needs_renewals() { LockSession::OfFormerLeader } else { LockSession::Broken };
             if let State::Acquired { session: session @ (LockSession::Open | LockSession::Resumed), .. } =
                 &mut run.state
             {
-                *session = LockSession::Broken;
+                *session = lost;
                 self.runs.change(run.offsets, |_| true, &run.state);
             }
         }
@@ -71,9 +72,9 @@ impl Machine {
 
     /// Renews locks in place of the living members that renewed them at a former leader.
     pub(crate) fn renew_stranded(&mut self, is_alive: impl Fn(&str) -> bool, rules: &Rules, now: Instant) {
-        let inherited = self.runs.held().filter(|run| run.session() == Some(LockSession::OfFormerLeader));
+        let inherited = self.runs.held().filter(|run| run.needs_renewals());
         for mut run in Vec::from_iter(inherited.cloned()) {
-            if let State::Acquired { member, until, is_renewed: true, .. } = &mut run.state
+            if let State::Acquired { member, until, .. } = &mut run.state
                 && is_alive(member)
             {
                 *until = (*until).max(now + rules.lock_duration);
