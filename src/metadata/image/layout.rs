@@ -12,7 +12,7 @@
 
 use super::notes::NOTES_AS_CONFIGS;
 use super::root::Image;
-use super::tier_notes::TierNotes;
+use super::tiers::TierNotes;
 use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
 use crate::history::History;
 use crate::levels::{Feature, Level};

@@ -6,6 +6,7 @@
 //! ```
 
 use super::root::Image;
+use super::tiers::TierNotes;
 use crate::encoding::CodecError;
 use crate::levels::Feature;
 use crate::share_state::{key_of, partition_of};
@@ -14,10 +15,6 @@ use highwater_proto::metadata::{TierNote, TierNotesRow, TierNotesSection};
 use imbl::OrdMap;
 use prost::Message;
 use std::ops::Range;
-
-/// Bound: one note for each tiered partition.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TierNotes(pub(crate) OrdMap<TopicPartition, TierNote>);
 
 /// The stage of a partition that still needs the bucket, although its topic is no longer tiered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

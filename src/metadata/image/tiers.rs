@@ -6,6 +6,7 @@
 use super::bucket::BucketState;
 use super::persistent;
 use highwater_ids::*;
+use highwater_proto::metadata::TierNote;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,10 @@ pub struct TieredPartition {
     /// `None` before the first upload, and after tiering was turned off.
     pub stored: Option<TierSummary>,
 }
+
+/// Further facts, which have a section of their own. Bound: one note for each tiered partition.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TierNotes(pub(crate) OrdMap<TopicPartition, TierNote>);
 
 /// Names one object of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
