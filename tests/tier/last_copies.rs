@@ -68,6 +68,7 @@ fn a_replica_that_began_at_the_tiered_end_leads_with_all_records_after_the_end_o
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn without_the_bucket_the_leader_and_its_followers_copy_the_oldest_records_from_a_disk() {
     let bucket = tempfile::tempdir().unwrap();
     let cluster = start("tier-end-lost", 3, &[url(bucket.path())], &[]);
@@ -118,6 +119,7 @@ fn no_move_drops_records_whose_damage_in_the_bucket_nobody_has_noticed() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_follower_reads_the_records_in_the_bucket_that_its_leader_never_had() {
     let bucket = tempfile::tempdir().unwrap();
     let cluster = start("tier-short-leader", 3, &[url(bucket.path())], &[]);
