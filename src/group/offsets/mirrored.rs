@@ -49,7 +49,10 @@ impl Coordinator {
                 let is_same = (present.offset, present.leader_epoch, &present.metadata)
                     == (copy.offset, copy.leader_epoch, &copy.metadata);
                 let is_old = copy.commit_ms.saturating_sub(present.commit_ms) > renewal_ms;
-                state.offsets.is_pending(&key.topic, key.partition) || if is_same { is_old } else { !only_missing }
+                // A fork here lowers a copy, and the link then brings the same records again.
+                let stored = state.offsets.current(&image, &key.topic, key.partition);
+                let may_replace = !only_missing || stored.is_some_and(|stored| stored.offset != present.offset);
+                state.offsets.is_pending(&key.topic, key.partition) || if is_same { is_old } else { may_replace }
             });
             let write = (!has_run).then(|| self.runtime.write_commits(&partition, &handle, state, false, records));
             (write.transpose(), Vec::new())
@@ -101,7 +104,10 @@ impl Coordinator {
         let (image, commit_ms) = (self.runtime.image(), clock::wall_ms());
         let due_ms = commit_ms - self.runtime.settings.offsets_retention_ms / RENEWALS_PER_RETENTION;
         let old = state.offsets.all_current(&image).filter(|(topic, partition, present)| {
-            present.commit_ms < due_ms && is_chosen(group, topic) && !state.offsets.is_pending(topic, *partition)
+            present.commit_ms < due_ms
+                && is_chosen(group, topic)
+                && !state.offsets.is_pending(topic, *partition)
+                && !state.offsets.awaits_fork(&image, topic, *partition)
         });
         let renewed = old.filter_map(|(topic, partition, present)| {
             // A commit from before a reversal must not come to look like a later one.

@@ -38,8 +38,10 @@ impl Coordinator {
                 {
                     return Ok(None);
                 }
+                // A fork here lowers a copy, and the link then brings the same records again.
+                let may_replace = !only_missing || present.is_some_and(|it| it.start == start && it.runs.is_empty());
                 let present = present.map(|present| present.clone().continued(id, &image));
-                if present.is_none_or(|it| !only_missing && (it.start != start || !it.runs.is_empty())) {
+                if present.is_none_or(|it| may_replace && (it.start != start || !it.runs.is_empty())) {
                     partition_count(&image, id)?;
                     states.reset(id, &image, (start, fresh_state_epoch(&partition)), &mut changes);
                 }
