@@ -89,7 +89,14 @@ impl World {
 
     fn fetch(&mut self, member: usize, count: i64) -> usize {
         let (claim, now) = (Claim::new(MEMBERS[member].into(), count, true), self.now.steady);
+        // A member that was cut off gets its own records again.
+        let stranded =
+            Vec::from_iter(self.machine.runs().stranded(&claim.member, Offset::ZERO).map(|run| run.offsets.clone()));
         let acquired = fetch_within(&mut self.machine, claim, (&self.rules, now), END, key_at);
+        let is_resumed = |at: &Offset| {
+            stranded.iter().any(|run| run.contains(at)) && acquired.iter().any(|it| it.offsets.contains(at))
+        };
+        self.locks.retain(|at, _| !is_resumed(at));
         if self.rules.is_ordered {
             self.write(true);
         }
