@@ -48,7 +48,7 @@ impl GroupRuntime {
 
     async fn load(self: Arc<Self>, partition: Arc<OffsetsPartition>, begun: Arc<Image>) {
         let started = self.timers.now();
-        let LoadedOffsets { groups: mut offsets, transactions, published, end, skipped_end, .. } = loop {
+        let LoadedOffsets { groups: mut offsets, transactions, published, end, skipped_end, skipped_digest, .. } = loop {
             if partition.is_gone() {
                 return self.stored_names.forget(partition.id.partition);
             }
@@ -81,7 +81,7 @@ impl GroupRuntime {
         let names = self.stored_names.take(partition.id.partition, begun.index, &loading, count, &image);
         let led_groups = names.iter().filter_map(|name| Some((name, image.groups.groups.get(name)?)));
         let with_progress = led_groups.clone().map(|(name, _)| (name, offsets.contains_key(name)));
-        self.note_losses(&partition, with_progress, skipped_end.is_some(), &image);
+        self.note_losses(&partition, with_progress, skipped_end.map(|_| skipped_digest), &image);
         *partition.published.lock() = published;
         let awaits_markers = partition.restore_transactions(transactions, end);
         self.note_takeover();

@@ -25,17 +25,19 @@ impl GroupRuntime {
         &self,
         partition: &OffsetsPartition,
         groups: impl Iterator<Item = (&'a String, bool)>,
-        has_skipped_damage: bool,
+        skipped_damage: Option<u64>,
         image: &Image,
     ) {
         // Below level 6 the image has no marks, so a loss counts for the groups that look as if it had hit them.
         let unmarked_loss = image.last_loss(partition.id).filter(|_| !image.allows(Feature::Forks));
+        // The damage stays in the log, but has taken nothing from the groups that came later.
+        let is_new_damage = skipped_damage.is_some_and(|digest| !is_marked(image, partition, digest));
         for (group, has_progress) in groups {
             let is_empty = || image.groups.groups.get(group).is_some_and(|stored| stored.members.is_empty());
             let is_hit = unmarked_loss.is_some_and(|epoch| {
                 epoch == partition.epoch || (!has_progress && (image.share_group(group).is_some() || is_empty()))
             });
-            let is_new = (has_skipped_damage || is_hit) && !self.has_lost_progress(partition, group);
+            let is_new = is_new_damage || is_hit;
             if is_new {
                 partition.unstored_losses.lock().insert(group.clone());
             }
@@ -47,6 +49,7 @@ impl GroupRuntime {
                 );
             }
         }
+        *partition.skipped_damage.lock() = skipped_damage;
     }
 
     /// Stores new marks, and the times at which marked groups have gone on, until the coordinator is gone.
@@ -54,19 +57,19 @@ impl GroupRuntime {
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let Some(runtime) = runtime.upgrade() else { return };
-            let groups = runtime.due_reports();
-            if !groups.is_empty() {
-                let change = HistoryChange { forks: Vec::new(), groups };
+            runtime.note_open_forks(runtime.timers.now());
+            let change = runtime.due_reports();
+            if change != HistoryChange::default() {
                 let _stored_or_repeated =
                     runtime.controller.submit(change.into(), runtime.settings.assignment_timeout).await;
             }
         }
     }
 
-    fn due_reports(&self) -> Vec<ProgressReport> {
-        let (image, mut reports) = (self.image(), Vec::new());
+    pub(super) fn due_reports(&self) -> HistoryChange {
+        let (image, mut reports, mut change) = (self.image(), Vec::new(), HistoryChange::default());
         if !image.allows(Feature::Forks) {
-            return reports;
+            return change;
         }
         let marks = &image.history.lost_progress;
         let report = |partition: &OffsetsPartition, group: &String, resumed_ms| ProgressReport {
@@ -75,9 +78,13 @@ impl GroupRuntime {
             resumed_ms,
         };
         for partition in self.partitions() {
+            let damage = partition.skipped_damage.lock().filter(|digest| !is_marked(&image, &partition, *digest));
             let mut unstored = partition.unstored_losses.lock();
             unstored.retain(|group| image.groups.groups.contains_key(group) && marks.get(group) != Some(&0));
             reports.extend(unstored.iter().map(|group| report(&partition, group, 0)));
+            if let Some(digest) = damage.filter(|_| unstored.is_empty()) {
+                change.marked_damage.insert(partition.id.partition, digest);
+            }
         }
         for (group, _) in marks.iter().filter(|(_, resumed_ms)| **resumed_ms == 0) {
             let has_gone_on = |handle: Arc<GroupHandle>| handle.lock().is_resumed;
@@ -93,6 +100,10 @@ impl GroupRuntime {
             bytes += REPORT_BYTES + report.group.len();
             fits
         });
-        reports
+        HistoryChange { groups: reports, ..change }
     }
+}
+
+fn is_marked(image: &Image, partition: &OffsetsPartition, damage: u64) -> bool {
+    image.history.marked_damage.get(&partition.id.partition) == Some(&damage)
 }

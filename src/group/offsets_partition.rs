@@ -54,6 +54,8 @@ pub(crate) struct OffsetsPartition {
     pub unpublished: Mutex<BTreeSet<String>>,
     /// The groups that may have lost progress, until the image marks them. No group may be locked under this lock.
     pub unstored_losses: Mutex<BTreeSet<String>>,
+    /// The digest of the damaged records that the load has skipped.
+    pub skipped_damage: Mutex<Option<u64>>,
 }
 
 impl OffsetsPartition {
@@ -78,6 +80,7 @@ impl OffsetsPartition {
             published: Mutex::default(),
             unpublished: Mutex::default(),
             unstored_losses: Mutex::default(),
+            skipped_damage: Mutex::default(),
         }
     }
 

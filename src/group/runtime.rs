@@ -57,6 +57,8 @@ pub(crate) struct GroupRuntime {
     pub(super) stored_names: StoredNames,
     /// Unset on a node without a bucket.
     pub(super) checkpoints: OnceLock<CheckpointReader>,
+    /// The partitions with an open fork, each with the times at which that was first and last seen.
+    open_forks: RwLock<BTreeMap<TopicPartition, (Millis, Millis)>>,
     pub counts: GroupCounters,
     pub(super) departures: Departures,
     /// The committer's queue. Bound: a group is in it once.
@@ -92,6 +94,7 @@ impl GroupRuntime {
             wake_sweeper: Arc::default(),
             stored_names: StoredNames::default(),
             checkpoints: OnceLock::new(),
+            open_forks: RwLock::default(),
             counts: GroupCounters::default(),
             commits,
             wake_publisher: Arc::default(),
@@ -201,6 +204,17 @@ impl GroupRuntime {
     pub(crate) fn has_nothing_to_keep(&self, partition: &OffsetsPartition, group: &str, state: &GroupState) -> bool {
         let would_stay = || state.machine.is_share() || self.is_retained(state.used_ms);
         state.offsets.is_empty() && !(self.has_lost_progress(partition, group) && would_stay())
+    }
+
+    pub(crate) fn note_open_forks(&self, now: Millis) {
+        let (image, mut open) = (self.image(), self.open_forks.write());
+        let former = std::mem::take(&mut *open);
+        open.extend(image.history.open_forks().map(|(id, _)| (id, (former.get(&id).map_or(now, |seen| seen.0), now))));
+    }
+
+    /// Returns for how long the partition has had an open fork.
+    pub(crate) fn open_fork_age(&self, id: TopicPartition) -> Millis {
+        self.open_forks.read().get(&id).map_or(0, |(first, last)| last - first)
     }
 
     fn is_retained(&self, since_ms: i64) -> bool {

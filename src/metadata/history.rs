@@ -60,6 +60,8 @@ pub struct History {
     /// The groups whose partition of `__consumer_offsets` has lost records, each with the time at which the group went
     /// on, or 0. Bound: the groups of the image.
     pub lost_progress: OrdMap<String, i64>,
+    /// By partition of `__consumer_offsets`: the digest of the damage for which its groups were marked.
+    pub marked_damage: OrdMap<i32, u64>,
 }
 
 impl History {
@@ -119,12 +121,17 @@ impl History {
             })
         });
         let lost_progress = self.lost_progress.clone().into_iter().collect();
-        HistorySection { forks: forks.collect(), lost_progress }.encode_to_vec()
+        let marked_damage = self.marked_damage.clone().into_iter().collect();
+        HistorySection { forks: forks.collect(), lost_progress, marked_damage }.encode_to_vec()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<History, CodecError> {
         let section = HistorySection::decode(bytes).map_err(|error| CodecError::Malformed(error.to_string()))?;
-        let mut history = History { lost_progress: section.lost_progress.into_iter().collect(), ..History::default() };
+        let mut history = History {
+            lost_progress: section.lost_progress.into_iter().collect(),
+            marked_damage: section.marked_damage.into_iter().collect(),
+            ..History::default()
+        };
         for fork in section.forks {
             let id = partition_of(&fork.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("a fork names no partition".to_string()))?;
@@ -135,13 +142,14 @@ impl History {
 }
 
 /// Merges the two neighbours for which that repeats the fewest records. They keep the later epoch and the lower offset,
-/// so no position skips a record. An open fork counts as one at offset 0.
+/// so no position skips a record. An open fork counts as one at offset 0. The newest fork stays exact, because all
+/// running consumers are about to meet it.
 fn merge_nearest(forks: &mut Vec<Fork>) {
     let repeated = |at: &usize| match (forks[*at].offset, forks[at + 1].offset) {
         (Some(earlier), Some(later)) => later.0.saturating_sub(earlier.0),
         _ => i64::MAX,
     };
-    let at = (0..forks.len() - 1).min_by_key(repeated).unwrap_or(0);
+    let at = (0..forks.len() - 2).min_by_key(repeated).unwrap_or(0);
     let earlier = forks.remove(at);
     forks[at].offset = Some(earlier.offset.min(forks[at].offset).unwrap_or(Offset::ZERO));
 }

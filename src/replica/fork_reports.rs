@@ -25,7 +25,7 @@ pub(super) async fn send(registry: Arc<PartitionRegistry>) {
             continue;
         };
         if !forks.is_empty() {
-            let intent = Intent::from(HistoryChange { forks, groups: Vec::new() });
+            let intent = Intent::from(HistoryChange { forks, ..Default::default() });
             if let Err(error) = registry.controller.submit(intent, RESPONSE_TIMEOUT).await {
                 logging::debug!(%error, "reports of forks got no response; sending them again");
             }

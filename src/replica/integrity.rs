@@ -158,7 +158,7 @@ async fn report(node: &ReplicaContext, controller: &dyn ControllerChannel, damag
             let last = (0..results.len()).filter(|at| results[*at] == is_last);
             let forks = Vec::from_iter(last.filter_map(|at| partitions[at].fork_of_lost_end(reports[at].leader_epoch)));
             let is_due = !forks.is_empty() && node.image.load().allows(Feature::Forks);
-            let change = HistoryChange { forks, groups: Vec::new() };
+            let change = HistoryChange { forks, ..Default::default() };
             if is_due && let Err(error) = controller.submit(change.into(), ANSWER_TIMEOUT).await {
                 logging::warn!(%error, "lost records could not be reported to the controller; trying again");
                 return;

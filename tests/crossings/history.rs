@@ -193,20 +193,23 @@ fn assert_no_job_is_skipped(cluster: &Cluster) {
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn progress_that_a_recovery_has_lost_is_no_fresh_start() {
-    let cluster = start("history-recovery", "1");
+    let cluster = Cluster::start("history-recovery", 5, &SETTINGS);
+    cluster.create_topic("jobs", 1, 3, &[]);
+    place(&cluster, "jobs", "1,5");
+    run(&cluster, "seq 5 | highwater produce jobs");
     leave_jobs_waiting(&cluster);
-    place(&cluster, OFFSETS, "2,3");
-    for node in [2, 3] {
+    place(&cluster, OFFSETS, "2,3,4");
+    for node in [2, 3, 4] {
         cluster.kill(node);
         fs::remove_dir_all(cluster.node_dir(node).join("data")).unwrap();
     }
     wait_for("the recovery", DEADLINE, || {
-        let plan = try_run(&cluster, "highwater cluster recover --lost 2,3");
+        let plan = try_run(&cluster, "highwater cluster recover --lost 2,3,4");
         let token = plan.stderr().split_whitespace().last().filter(|_| plan.ok())?.to_string();
-        try_run(&cluster, &format!("highwater cluster recover --lost 2,3 --execute {token}")).ok().then_some(())
+        try_run(&cluster, &format!("highwater cluster recover --lost 2,3,4 --execute {token}")).ok().then_some(())
     });
-    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
-    elect(&cluster, OFFSETS, &[2, 3]);
+    [2, 3, 4].into_iter().for_each(|node| cluster.start_node(node));
+    elect(&cluster, OFFSETS, &[2, 3, 4]);
     assert_no_job_is_skipped(&cluster);
 }
 

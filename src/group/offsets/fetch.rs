@@ -5,10 +5,14 @@ use super::requests::{Committed, FallbackOffsets, FetchedOffsets, WantedOffsets}
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::log_ends::Question;
+use crate::timers::Millis;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The time for which an open fork may hold up the other partitions of a request.
+const FORK_WAIT_MS: Millis = 30_000;
 
 impl Coordinator {
     /// Waits until the group's offsets may be fetched. `is_leader` proves through the controller that this broker has
@@ -94,14 +98,17 @@ impl Coordinator {
         let found = self.find(group)?;
         let mut state = found.as_ref().map(|(_, handle)| handle.lock());
         let (offsets, image) = (state.as_ref().map(|state| &state.offsets), self.runtime.image());
+        let has_others = !matches!(wanted, Some([(_, partitions)]) if partitions.len() == 1);
         let fetch = |topic: &str, partition: i32| {
             let Some(offsets) = offsets else { return Ok(None) };
-            if (require_stable && offsets.is_pending(topic, partition)) || offsets.awaits_fork(&image, topic, partition)
+            let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, partition));
+            let is_overdue = || has_others && id.is_some_and(|id| self.runtime.open_fork_age(id) >= FORK_WAIT_MS);
+            if (require_stable && offsets.is_pending(topic, partition))
+                || (offsets.awaits_fork(&image, topic, partition) && !is_overdue())
             {
                 return Err(GroupError::UnstableOffset);
             }
-            let fallback =
-                image.topic_ids.get(topic).and_then(|id| fallbacks.get(&TopicPartition::new(*id, partition)));
+            let fallback = id.and_then(|id| fallbacks.get(&id));
             match (offsets.get_current(&image, topic, partition), fallback) {
                 (None, Some(None)) => Err(GroupError::UnstableOffset),
                 (stored, Some(Some(start))) if stored.as_ref().is_none_or(|stored| stored.offset < start.0) => {
@@ -113,7 +120,10 @@ impl Coordinator {
         let Some(wanted) = wanted else {
             let mut all: BTreeMap<&str, Vec<_>> = BTreeMap::new();
             for (topic, partition, _) in offsets.into_iter().flat_map(|offsets| offsets.all_current(&image)) {
-                all.entry(topic).or_default().push((partition, fetch(topic, partition)));
+                match fetch(topic, partition) {
+                    Err(_) if !require_stable => return Err(GroupError::Loading),
+                    outcome => all.entry(topic).or_default().push((partition, outcome)),
+                }
             }
             return Ok(all.into_iter().map(|(topic, partitions)| (topic.to_string(), partitions)).collect());
         };

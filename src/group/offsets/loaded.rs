@@ -71,6 +71,8 @@ pub(crate) struct LoadedOffsets {
     pub context: LoadContext,
     /// The end of the last damaged records that were skipped.
     pub skipped_end: Option<Offset>,
+    /// Covers the ends of all skipped records.
+    pub skipped_digest: u64,
     /// The newest patch in each slot of a share state. The log may have thousands more, which compaction would remove.
     pub patches: BTreeMap<(String, TopicPartition), BTreeMap<u32, StoredPatch>>,
 }

@@ -57,6 +57,7 @@ impl Replayed for Load {
     fn skip_to(&mut self, end: Offset) {
         self.loaded.end_transaction(&TransactionEnd::lost(end));
         (self.loaded.end, self.loaded.skipped_end) = (end, Some(end));
+        self.loaded.skipped_digest = self.loaded.skipped_digest.rotate_left(17) ^ end.0.unsigned_abs();
     }
 }
 

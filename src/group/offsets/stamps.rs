@@ -39,7 +39,9 @@ impl Offsets {
                 let held = self.held_epoch(&key.topic, commit, present, sender, image);
                 if held.is_none() {
                     self.held_since_ms.remove(&present.partition);
-                } else if !self.held_since_ms.contains_key(&present.partition) {
+                } else if !self.held_since_ms.contains_key(&present.partition)
+                    && held.is_some_and(|epoch| image.continued(Position { epoch, ..present }) < present.offset)
+                {
                     self.held_since_ms.insert(present.partition, commit.commit_ms);
                     logging::warn!(
                         group = &*key.group,
@@ -64,7 +66,8 @@ impl Offsets {
         sender: CommitSender,
         image: &Image,
     ) -> Option<LeaderEpoch> {
-        image.forks(present.partition).last()?;
+        let forks = image.forks(present.partition);
+        forks.last()?;
         let is_gone =
             |epoch, offset| image.continuity(Position { epoch, offset: Offset(offset), ..present }) != Continuity::Same;
         let given = Some(LeaderEpoch(commit.leader_epoch)).filter(|epoch| epoch.0 >= 0);
@@ -81,8 +84,12 @@ impl Offsets {
                 let known = if is_repeated { before.epoch } else { before.fetched_epoch };
                 Some(known.max(given)).filter(|epoch| is_gone(*epoch, commit.offset))
             }
-            None => Some(before.fetched_epoch)
-                .filter(|epoch| sender.is_member && commit.offset >= before.offset && is_gone(*epoch, before.offset)),
+            None => {
+                let told = forks.iter().filter(|fork| before.epoch < fork.epoch && fork.epoch <= before.fetched_epoch);
+                let reached = told.filter_map(|fork| fork.offset).fold(Offset(before.offset), Offset::min).0;
+                Some(before.fetched_epoch)
+                    .filter(|epoch| sender.is_member && commit.offset >= reached && is_gone(*epoch, reached))
+            }
         }
     }
 
@@ -98,12 +105,15 @@ impl Offsets {
 
     /// Notes that a consumer was given this offset, and so goes on in the partition's present history.
     pub(super) fn note_fetched(&mut self, image: &Image, topic: &str, partition: i32) {
-        if let Some(entries) = self.by_topic.get_mut(topic)
+        if !self.awaits_fork(image, topic, partition)
+            && let Some(entries) = self.by_topic.get_mut(topic)
             && let Ok(index) = entries.binary_search_by_key(&partition, |entry| entry.partition)
             && let Some(id) = image.topic_ids.get(topic)
             && let Some(present) = image.position(TopicPartition::new(*id, partition), Offset::ZERO)
         {
-            entries[index].fetched_epoch = present.epoch;
+            // After a recovery, the fork is known before the partition has a leader.
+            let closed = image.forks(present.partition).into_iter().filter(|fork| fork.offset.is_some());
+            entries[index].fetched_epoch = closed.map(|fork| fork.epoch).fold(present.epoch, LeaderEpoch::max);
         }
     }
 }
@@ -171,5 +181,15 @@ mod tests {
         assert_eq!(group.commit(60, 0, true), 50);
         group.now_ms = HOLD_MS + 1;
         assert_eq!([60, 70, 70, 80].map(|offset| group.commit(offset, 0, true)), [50, 70, 70, 80]);
+    }
+
+    #[test]
+    fn a_member_that_went_back_before_the_partition_had_a_leader_is_not_held() {
+        let mut group = Forked::after(100);
+        let mut leaderless = group.image.clone();
+        let fork = leaderless.forks(TopicPartition::new(TOPIC, 0))[0];
+        Arc::make_mut(leaderless.topics.get_mut(&TOPIC).unwrap()).partitions[0].leader_epoch = fork.epoch;
+        group.offsets.note_fetched(&leaderless, "t", 0);
+        assert_eq!(group.commit(110, -1, true), 110);
     }
 }

@@ -52,7 +52,8 @@ impl Image {
     /// Returns the epoch of the partition's last fork, unless that was a recovery which found its records complete.
     pub fn last_loss(&self, id: TopicPartition) -> Option<LeaderEpoch> {
         let complete = self.last_recovery().and_then(|recovery| recovered(recovery, id)).filter(|it| is_complete(it));
-        self.partition(id)?.unclean_epoch.filter(|epoch| complete.is_none_or(|it| it.leader_epoch != epoch.0))
+        let last = self.partition(id)?.unclean_epoch.max(self.history.of(id).last().map(|fork| fork.epoch));
+        last.filter(|epoch| complete.is_none_or(|it| it.leader_epoch != epoch.0))
     }
 
     pub(super) fn forks_of_recoveries(&self, id: TopicPartition) -> impl Iterator<Item = Fork> + '_ {

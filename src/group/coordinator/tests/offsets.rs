@@ -4,6 +4,7 @@ use super::stage::*;
 use crate::error::GroupError;
 use crate::settings::Settings;
 use highwater_ids::LeaderEpoch;
+use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_platform::clock;
 
 #[tokio::test]
@@ -128,4 +129,40 @@ async fn expired_offsets_are_deleted_and_then_the_group() {
     runtime.expire(later_ms + 1).await;
     runtime.expire(later_ms + 600_001).await;
     until(|| stage.groups.list().groups.is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_fork_that_stays_open_does_not_hold_up_other_partitions_for_long() {
+    let stage = Stage::new().await;
+    stage.commit("", -1, 7).await.expect("committed");
+    stage.cluster.edit(|image| {
+        image.features.insert(LEVEL_FEATURE.into(), 6);
+        let mut forked = image.clone();
+        forked.recover(Default::default(), &Default::default());
+        image.history = forked.history;
+    });
+    let wanted = [("t".to_string(), vec![0, 1])];
+    let errors_at = |now| {
+        stage.groups.runtime.note_open_forks(now);
+        [Some(&wanted[..]), None].map(|wanted| stage.groups.fetch_offsets("g", wanted, false).err())
+    };
+    assert_eq!(errors_at(0), [Some(GroupError::Loading), Some(GroupError::Loading)]);
+    assert_eq!(errors_at(30_000), [None, None]);
+    assert_eq!(stage.fetched(true), Err(GroupError::UnstableOffset));
+}
+
+#[tokio::test]
+async fn the_same_damage_marks_no_later_group() {
+    let stage = Stage::new().await;
+    let (runtime, group) = (&stage.groups.runtime, "g".to_string());
+    let partition = runtime.partition_of(&group).expect("led");
+    stage.cluster.edit(|image| image.features.extend([(LEVEL_FEATURE.to_string(), 6_i16)]));
+    runtime.note_losses(&partition, std::iter::empty(), Some(1), &runtime.image());
+    let change = runtime.due_reports();
+    stage.cluster.edit(|image| image.history.marked_damage.extend(change.marked_damage));
+    let is_marked_by = |damage| {
+        runtime.note_losses(&partition, std::iter::once((&group, false)), Some(damage), &runtime.image());
+        stage.groups.has_lost_progress(&group)
+    };
+    assert_eq!([1, 2].map(is_marked_by), [false, true]);
 }

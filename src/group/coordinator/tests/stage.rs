@@ -92,6 +92,10 @@ impl Cluster {
         image.topics.insert(TOPIC, Arc::new(topic));
     }
 
+    pub(crate) fn edit(&self, edit: impl FnOnce(&mut Image)) {
+        edit(Arc::make_mut(&mut self.image.lock()));
+    }
+
     /// Gives the topic one more partition.
     pub(crate) fn grow(&self, name: &str) {
         let mut image = self.image.lock();

@@ -19,6 +19,7 @@ impl Change<'_> {
                 }
             }
         }
+        self.image.history.marked_damage.extend(change.marked_damage);
         for report in change.groups {
             let log = self.image.offsets_partition_of(&report.group);
             if log.is_some_and(|id| self.is_led_in(id, report.leader_epoch))
@@ -71,7 +72,7 @@ mod tests {
     fn report(w: &mut World, leader_epoch: i32, fork_epoch: i32, (last_epoch, end): (i32, i64)) {
         let partition = Some(key_of(World::partition_id()));
         let forks = vec![ForkReport { partition, leader_epoch, fork_epoch, end, last_epoch }];
-        w.applies(&Command::from(Kind::History(HistoryChange { forks, groups: Vec::new() })));
+        w.applies(&Command::from(Kind::History(HistoryChange { forks, ..Default::default() })));
         assert_eq!(decode_image(&encode_image(&w.image).unwrap()).unwrap(), w.image);
     }
 
@@ -116,6 +117,8 @@ mod tests {
         (1..100).for_each(|epoch| w.image.note_fork(World::partition_id(), LeaderEpoch(epoch), Some(end(epoch))));
         assert_eq!(w.image.forks(World::partition_id()).len(), 16);
         assert!((1..100).all(|epoch| matches!(ask(&w, epoch - 1, 99_999), PartsAt(at) if at <= end(epoch))));
+        w.image.note_fork(World::partition_id(), LeaderEpoch(100), Some(end(99) + 1));
+        assert_eq!(ask(&w, 99, 99_999), PartsAt(end(99) + 1));
     }
 
     #[test]
@@ -128,5 +131,14 @@ mod tests {
         assert!(ask(&w, 0, 50) == PartsAt(Offset(40)) && w.image.history.encode().is_empty());
         finalize(&mut w, 6);
         assert_eq!([ask(&w, 0, 50), ask(&w, unclean - 1, 50)], [PartsAt(Offset(40)), Same]);
+    }
+
+    #[test]
+    fn the_lost_end_of_the_last_copy_counts_as_a_loss() {
+        let mut w = one_replica(6);
+        w.fences(&[1]);
+        let epoch = w.image.partition(World::partition_id()).unwrap().leader_epoch;
+        report(&mut w, epoch.0, epoch.0, (0, 3));
+        assert_eq!(w.image.last_loss(World::partition_id()), Some(epoch));
     }
 }
