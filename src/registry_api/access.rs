@@ -2,6 +2,7 @@
 //! need no new ones. Other subjects have their own resource type.
 
 use highwater_metadata::access::acl::Operation;
+use highwater_metadata::image::flows::FlowGraph;
 use highwater_registry::error::{ErrorKind, Outcome, RegistryError};
 use highwater_registry::names::{is_context, topic_of};
 use highwater_registry::view::{Found, View};
@@ -30,9 +31,22 @@ impl Access {
         if self.allows(operation, scope) { Ok(()) } else { Err(denial(operation, scope)) }
     }
 
+    pub(crate) fn reads(&self, view: &View, found: &Found) -> bool {
+        self.first_readable(view, [found]).is_some()
+    }
+
+    pub(crate) fn first_readable<'a>(
+        &self,
+        view: &View,
+        all: impl IntoIterator<Item = &'a Found>,
+    ) -> Option<&'a Found> {
+        let mut flows = None;
+        all.into_iter().find(|found| self.is_readable(view, found, &mut flows))
+    }
+
     /// A readable schema makes all that it imports readable. A topic's schemas are also readable for the readers of
     /// the topics to which the brokers copy its records.
-    pub(crate) fn reads(&self, view: &View, found: &Found) -> bool {
+    fn is_readable<'a>(&self, view: &'a View, found: &Found, flows: &mut Option<FlowGraph<'a>>) -> bool {
         let (mut waiting, mut seen, mut topics) = (vec![found.clone()], BTreeSet::new(), BTreeSet::new());
         while let Some(next) = waiting.pop() {
             if self.lists(&next.subject) {
@@ -44,7 +58,8 @@ impl Access {
             };
             waiting.extend(view.referrers(&next).take(REFERRERS_MAX).filter(is_new));
         }
-        let fed = view.image.topics_fed_by(topics.iter().map(String::as_str).collect());
+        let flows = flows.get_or_insert_with(|| view.image.flow_graph());
+        let fed = flows.topics_fed_by(topics.iter().map(String::as_str).collect(), found.id);
         fed.into_iter()
             .any(|topic| self.0.iter().all(|rights| rights.allows(Operation::Describe, Resource::Topic(topic))))
     }

@@ -40,7 +40,7 @@ pub(crate) fn by_id(view: &View, call: &Call, id: SchemaId, part: SchemaPart) ->
         SchemaId::Number(number) => view.uses_of_id(context_of(&first.subject), number).collect(),
         SchemaId::Guid(guid) => view.uses_of_guid(guid).collect(),
     };
-    let readable = [&first].into_iter().chain(&uses).find(|found| call.access.reads(view, found));
+    let readable = call.access.first_readable(view, [&first].into_iter().chain(&uses));
     let denial = || {
         ErrorKind::Denied.because(format!(
             "The user is denied schema {id}. It needs an ACL for Describe on a topic or a subject that has it."

@@ -206,6 +206,9 @@ fn the_readers_of_delayed_records_and_dead_letters_may_read_their_schemas() {
         // The records outlive the group's last member, and the schedule.
         ("highwater topic delete jobs.later --yes; get worker 1; get support 1", "Order"),
         ("!get support 2", "40301"),
+        // The name's next owner keeps its schemas to itself.
+        (r#"echo '"boolean"' | highwater schema register jobs.later-key - --format avro"#, "id 3"),
+        ("!get worker 3", "40301"),
         ("highwater topic delete dlq.jobs --yes", ""),
         ("!get support 1", "40301"),
     ]);

@@ -1,5 +1,6 @@
 //! Brings the topics and mirrors of a survivor's image in line with a checkpoint.
 
+use highwater_config::topic::PROTECTED;
 use highwater_ids::*;
 use highwater_metadata::command::{Command, ConfigResource};
 use highwater_metadata::group_partition::is_internal;
@@ -18,9 +19,11 @@ pub(super) fn adopt(image: &mut Image, contents: &Contents, survivors: &[BrokerI
     let deleted = image.topics.values().filter(|topic| !is_internal(&topic.name) && !saved.contains(&topic.id));
     let (deleted_ids, deleted): (Vec<TopicId>, Vec<String>) =
         deleted.map(|topic| (topic.id, topic.name.clone())).unzip();
-    // Their old configs must not refuse the deletion.
+    // The lost nodes have lifted the protection, or they could not have deleted the topic.
     for name in &deleted {
-        image.configs.overrides.remove(&ConfigResource::Topic(name.clone()));
+        if let Some(own) = image.configs.overrides.get_mut(&ConfigResource::Topic(name.clone())) {
+            own.remove(PROTECTED.name());
+        }
     }
     image.apply(image.index, &Command::DeleteTopics { topics: deleted_ids });
 

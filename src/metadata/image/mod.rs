@@ -18,7 +18,7 @@ pub mod bucket;
 pub mod config_layers;
 pub mod configs;
 mod consistency;
-mod flows;
+pub mod flows;
 mod footprint;
 mod forks;
 pub mod groups;
