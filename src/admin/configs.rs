@@ -2,6 +2,7 @@
 
 use crate::losses::finder::Finder;
 use highwater_admin_api::role::{CallerRole, Role};
+use highwater_admin_context::audit_notes::NotedLosses;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::parts::AdminParts;
@@ -51,6 +52,7 @@ impl Configs for ConfigsService {
     }
 
     async fn alter(&self, request: Request<AlterConfigsRequest>) -> Reply<AlterConfigsResponse> {
+        let noted = NotedLosses::of(&request);
         let (role, request) = (CallerRole::of(&request), request.into_inner());
         let names = Vec::from_iter(request.set.keys().chain(&request.unset));
         // These decide which clients are trusted.
@@ -69,7 +71,7 @@ impl Configs for ConfigsService {
                 .map(|()| Response::new(AlterConfigsResponse { losses: Vec::new(), remarks }))
         };
         if !request.validate_only {
-            return self.losses.noting(LossyChange::Configs(change), altering).await;
+            return self.losses.noting(noted, LossyChange::Configs(change), altering).await;
         }
         let mut response = altering.await?;
         let losses = self.losses.find_one(LossyChange::Configs(change), LOSSES_WAIT).await;

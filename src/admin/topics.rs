@@ -1,7 +1,7 @@
 //! The `Topics` service.
 
 use crate::losses::finder::Finder;
-use highwater_admin_context::audit_notes::RefusedItems;
+use highwater_admin_context::audit_notes::{NotedLosses, RefusedItems};
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::nodes::CallTerms;
 use highwater_admin_context::parts::AdminParts;
@@ -87,13 +87,14 @@ impl Topics for TopicsService {
     }
 
     async fn delete(&self, request: Request<DeleteTopicRequest>) -> Reply<DeleteTopicResponse> {
+        let noted = NotedLosses::of(&request);
         let name = request.into_inner().name;
         let id = errors::find_topic(&*self.parts.proven_image().await?, &name)?.id;
         let deletion = async {
             self.outcome(Intent::DeleteTopics { topics: vec![id] }).await?;
             Ok(Response::new(DeleteTopicResponse { id: id.to_string() }))
         };
-        self.losses.noting(LossyChange::Delete(id), deletion).await
+        self.losses.noting(noted, LossyChange::Delete(id), deletion).await
     }
 
     async fn create_partitions(&self, request: Request<CreatePartitionsRequest>) -> Reply<CreatePartitionsResponse> {
@@ -108,6 +109,7 @@ impl Topics for TopicsService {
     }
 
     async fn purge(&self, request: Request<proto::PurgeTopicRequest>) -> Reply<proto::PurgeTopicResponse> {
+        let noted = NotedLosses::of(&request);
         let (request, image) = (request.into_inner(), self.parts.proven_image().await?);
         let change = purge::lossy_change(errors::find_topic(&image, &request.name)?, &request);
         let purging = async {
@@ -116,7 +118,7 @@ impl Topics for TopicsService {
             Ok(refused.with(proto::PurgeTopicResponse { results }))
         };
         // The node that forwards the call has noted the losses.
-        if request.forwarded { purging.await } else { self.losses.noting(change, purging).await }
+        if request.forwarded { purging.await } else { self.losses.noting(noted, change, purging).await }
     }
 
     async fn elect_leaders(&self, request: Request<ElectLeadersRequest>) -> Reply<ElectLeadersResponse> {

@@ -5,7 +5,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `access` | ACLs as sentences and as messages |
-//! | `can_stop`, `vote`, `moves` | decisions of a service, which a command makes itself if the node runs an older release |
+//! | `can_stop`, `vote`, `moves`, `losses` | decisions of a service, which a command makes itself for an older node |
 //! | `messages` | messages as maps of their fields, for templates and JSON |
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
 //! | `ranges` | ranges of offsets, as messages and in words |
@@ -14,6 +14,7 @@
 
 pub mod access;
 pub mod can_stop;
+pub mod losses;
 pub mod messages;
 pub mod moves;
 pub mod ranges;

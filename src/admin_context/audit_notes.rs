@@ -1,7 +1,9 @@
-//! Extensions of a response that tell the audit log more than its status does.
+//! Extensions of a call that tell the audit log more than its status does.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::watch;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 /// The number of items that a successful call refused.
 #[derive(Clone, Copy)]
@@ -15,9 +17,19 @@ impl RefusedItems {
     }
 }
 
-/// The losses of a successful change, for people.
-#[derive(Clone)]
-pub struct NotedLosses(pub Vec<String>);
+/// The losses of a change, for people. This extends the request, because a caller who leaves gets no response.
+#[derive(Clone, Default)]
+pub struct NotedLosses(Arc<Mutex<Vec<String>>>);
+
+impl NotedLosses {
+    pub fn of<T>(request: &Request<T>) -> NotedLosses {
+        request.extensions().get::<NotedLosses>().cloned().unwrap_or_default()
+    }
+
+    pub fn replace(&self, losses: Vec<String>) -> Vec<String> {
+        std::mem::replace(&mut *self.0.lock(), losses)
+    }
+}
 
 /// The result of a streaming call. The headers of its response say Ok before its work has begun.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! `highwater mirror`: check, create, status, verify, pause, resume, promote, failover, reverse, delete.
 
 mod args;
-mod calls;
+pub(crate) mod calls;
 mod last_copy;
 mod report;
 mod status;

@@ -75,7 +75,7 @@ pub(crate) async fn partitions_of_target(access: &ClusterAccess, configs: &HashM
 }
 
 /// Returns `None` if the topic does not exist, or the admin port does not tell.
-async fn describe(access: &ClusterAccess, topic: &str) -> Option<DescribeTopicResponse> {
+pub(crate) async fn describe(access: &ClusterAccess, topic: &str) -> Option<DescribeTopicResponse> {
     if access.admin.is_empty() {
         return None;
     }

@@ -61,6 +61,7 @@ fn an_upgrade_under_load_can_be_undone() {
     // The topics have stored an empty target, which must not make them schedule topics.
     assert_eq!(nodes.json(&["topic", "describe", "jobs"])["configs"]["highwater.schedule.target"], "");
     assert_refused(&nodes, "produce jobs --delay 1s", "cannot delay records");
+    assert_new_commands_ask_only_before_losses(&nodes);
     type_in(&nodes, "topic config set later highwater.schedule.paused=false").assert_ok("topic config set");
     wait_for("the delayed record arrives", DEADLINE, || {
         type_in(&nodes, "consume jobs --from-beginning --until-end").stdout().ends_with("29\ndelayed\n").then_some(())
@@ -72,6 +73,27 @@ fn an_upgrade_under_load_can_be_undone() {
     assert_finalizing_shuts_out(&mut nodes, &load, LAST_RELEASE);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
+}
+
+/// Runs this build's commands against older nodes that have a share group and a scheduled record.
+fn assert_new_commands_ask_only_before_losses(nodes: &FixedNodes) {
+    let run = |line: &str| {
+        let mut command = std::process::Command::new(HIGHWATER);
+        let output = command.args(line.split(' ')).env("HIGHWATER_ADMIN", nodes.admin()).output().expect("it starts");
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    type_in(nodes, "topic create spare --config retention.ms=60000").assert_ok("topic create");
+    wait_for("the purge needs no consent", DEADLINE, || run("topic purge spare").0.then_some(()));
+    for line in [
+        "topic config unset spare retention.ms",
+        "topic config set spare remote.storage.enable=false",
+        "topic delete spare",
+    ] {
+        let (is_done, told) = run(line);
+        assert!(is_done, "{line}: {told}");
+    }
+    let (is_done, told) = run("topic delete later");
+    assert!(!is_done && told.contains("scheduled records"), "{told}");
 }
 
 mod variants {

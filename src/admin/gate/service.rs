@@ -32,6 +32,17 @@ pub(crate) struct Gate {
 #[derive(Clone)]
 pub(crate) struct Recheck(pub Arc<dyn Fn() -> Result<(), Status> + Send + Sync>);
 
+/// Adds the losses to the audit line when it is dropped, so also if the caller leaves before the result.
+struct LossesOfCall<'a>(NotedLosses, Option<&'a mut Entry>);
+
+impl Drop for LossesOfCall<'_> {
+    fn drop(&mut self) {
+        if let Some(entry) = &mut self.1 {
+            entry.set_losses(self.0.replace(Vec::new()).iter());
+        }
+    }
+}
+
 impl Gate {
     pub(crate) async fn serve(mut self, mut request: Request<Body>) -> Result<Response<Body>, Infallible> {
         let Some(connection) = request.extensions().get::<ConnectionInfo>().cloned() else {
@@ -81,6 +92,8 @@ impl Gate {
                 let recheck = move || callers.identify(&connection.peer, authorization.as_ref()).require(method.role);
                 request.extensions_mut().insert(Recheck(Arc::new(recheck)));
                 request.extensions_mut().insert(CallerRole(caller.role));
+                let losses = LossesOfCall(NotedLosses::default(), call.as_mut().map(|call| &mut call.entry));
+                request.extensions_mut().insert(losses.0.clone());
                 let response = self.router.call(request).await?;
                 let status = status_of(&response);
                 (response, status)
@@ -97,7 +110,6 @@ impl Gate {
             });
         } else {
             set_result(&mut call.entry, &status);
-            call.entry.set_losses(response.extensions().get::<NotedLosses>().into_iter().flat_map(|noted| &noted.0));
             call.entry.refused_items = response.extensions().get::<RefusedItems>().map(|refused| refused.0);
         }
         Ok(response)
@@ -134,5 +146,21 @@ fn status_of(response: &Response<Body>) -> Status {
         Some(status) => status,
         None if response.status().is_success() => Status::ok(""),
         None => Status::not_found(response.status().to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_of_a_cancelled_call_has_its_losses() {
+        let mut entry = Entry::new(Class::Change, "ops", ([127, 0, 0, 1], 1).into(), "Topics/Delete");
+        let noted = NotedLosses::default();
+        let call = LossesOfCall(noted.clone(), Some(&mut entry));
+        noted.replace(vec!["50 jobs".into()]);
+        drop(call);
+        let line = json!(entry);
+        assert_eq!((&line["result"], &line["losses"]), (&json!("Cancelled"), &json!(["50 jobs"])));
     }
 }

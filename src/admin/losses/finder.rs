@@ -13,17 +13,13 @@ use highwater_platform::clock;
 use highwater_proto::admin::Loss;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tonic::Code;
-
-/// The searches of one node that hold descriptions of groups at a time.
-const GROUP_SURVEYS_MAX: usize = 2;
 
 pub(crate) struct Finder {
     pub parts: Arc<AdminParts>,
     mirrors: MirrorsService,
     tier: TierService,
-    group_surveys: Semaphore,
+    group_surveys: queues::Surveys,
 }
 
 /// Logs the losses when it is dropped, so also if the caller leaves before the result.
@@ -37,9 +33,29 @@ impl Drop for Unlogged {
 
 impl LossFinder for Finder {
     fn find<'a>(&'a self, changes: &'a [LossyChange], wait: Duration) -> BoxFuture<'a, Vec<Vec<Loss>>> {
+        self.search(changes, wait, changes.iter().all(|change| matches!(change, LossyChange::Purge(..))))
+    }
+}
+
+impl Finder {
+    pub(crate) fn new(parts: Arc<AdminParts>) -> Finder {
+        let (mirrors, tier) = (MirrorsService::new(parts.clone()), TierService::new(parts.clone()));
+        Finder { parts, mirrors, tier, group_surveys: queues::Surveys::new() }
+    }
+
+    fn search<'a>(
+        &'a self,
+        changes: &'a [LossyChange],
+        wait: Duration,
+        may_be_routine: bool,
+    ) -> BoxFuture<'a, Vec<Vec<Loss>>> {
         Box::pin(async move {
-            let inquiry =
-                Inquiry { parts: self.parts.clone(), image: self.parts.image(), deadline: clock::now() + wait };
+            let inquiry = Inquiry {
+                parts: self.parts.clone(),
+                image: self.parts.image(),
+                deadline: clock::now() + wait,
+                may_be_routine,
+            };
             let (mut all, of_schedules, of_queues, of_copies) = tokio::join!(
                 records::count(&inquiry, changes),
                 records::of_schedules(&inquiry, changes),
@@ -52,29 +68,24 @@ impl LossFinder for Finder {
             all
         })
     }
-}
-
-impl Finder {
-    pub(crate) fn new(parts: Arc<AdminParts>) -> Finder {
-        let (mirrors, tier) = (MirrorsService::new(parts.clone()), TierService::new(parts.clone()));
-        Finder { parts, mirrors, tier, group_surveys: Semaphore::new(GROUP_SURVEYS_MAX) }
-    }
 
     pub(crate) async fn find_one(&self, change: LossyChange, wait: Duration) -> Vec<Loss> {
-        self.find(&[change], wait).await.pop().unwrap_or_default()
+        self.search(&[change], wait, false).await.pop().unwrap_or_default()
     }
 
     /// Makes a change. Unless it is refused, its losses go to the log and to the call's audit line.
-    pub(crate) async fn noting<T>(&self, change: LossyChange, make: impl Future<Output = Reply<T>>) -> Reply<T> {
+    pub(crate) async fn noting<T>(
+        &self,
+        noted: NotedLosses,
+        change: LossyChange,
+        make: impl Future<Output = Reply<T>>,
+    ) -> Reply<T> {
         let mut losses = Unlogged(self.find_one(change, LOSSES_WAIT).await);
-        let mut reply = make.await;
-        match &mut reply {
-            Ok(response) => {
-                let descriptions = losses.0.iter().map(|loss| loss.description.clone());
-                response.extensions_mut().insert(NotedLosses(descriptions.collect()));
-            }
-            Err(status) if matches!(status.code(), Code::Unknown | Code::DeadlineExceeded) => {}
-            Err(_) => losses.0.clear(),
+        noted.replace(losses.0.iter().map(|loss| loss.description.clone()).collect());
+        let reply = make.await;
+        if reply.as_ref().is_err_and(|status| !matches!(status.code(), Code::Unknown | Code::DeadlineExceeded)) {
+            losses.0.clear();
+            noted.replace(Vec::new());
         }
         reply
     }

@@ -1,33 +1,67 @@
 //! Asks the coordinators which jobs, dead records and letters a change takes from share groups.
 
-use super::inquiry::{Inquiry, Removal, as_many_as, loss};
+use super::inquiry::Inquiry;
 use crate::groups::GroupsService;
 use futures::future::join_all;
+use highwater_admin_api::losses::{Queue, Removal, has_letters, of_queue, unchecked, unwritten};
 use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
-use highwater_metadata::group_change::GroupHeader;
+use highwater_metadata::group_change::{GroupHeader, GroupMember};
 use highwater_metadata::losses::LossyChange;
+use highwater_platform::clock;
 use highwater_proto::admin::groups_server::Groups;
-use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, GroupPartition, Loss, LossKind};
+use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, Loss};
 use highwater_share::dead_letters::target::Target;
-use highwater_text::amounts::thousands;
-use highwater_text::words::named;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tonic::{Code, Request};
 
-const DESCRIPTIONS_AT_ONCE: usize = 16;
+/// The searches of one node that hold descriptions of groups at a time.
+const SURVEYS_MAX: usize = 2;
+/// For each coordinator.
+const DESCRIPTIONS_AT_ONCE: usize = 8;
+const UNREAD_TIME: Duration = Duration::from_secs(60);
+const UNREAD_TOPICS_MAX: usize = 1_024;
 /// Beyond this many losses of one change, only the first of each kind is added.
 const LOSSES_MAX: usize = 90;
 
-struct Queue {
-    group: DescribeGroupResponse,
-    /// The records of the dead-letter topic that no redrive of the group has passed. Some may be about other topics or
-    /// groups. `None` if a leader is silent.
-    unsent_letters: Option<u64>,
+/// By topic, each with the place of its change.
+type Removals<'a> = BTreeMap<&'a str, Vec<(usize, Removal<'a>)>>;
+
+pub(super) struct Surveys {
+    turns: Semaphore,
+    /// When a purged topic was found to have no share group. Some programs purge after each batch.
+    unread: Mutex<BTreeMap<String, Instant>>,
 }
 
-pub(super) async fn find(inquiry: &Inquiry, surveys: &Semaphore, changes: &[LossyChange]) -> Vec<Vec<Loss>> {
+impl Surveys {
+    pub(super) fn new() -> Surveys {
+        Surveys { turns: Semaphore::new(SURVEYS_MAX), unread: Mutex::default() }
+    }
+
+    fn is_unread(&self, topic: &str, now: Instant) -> bool {
+        self.unread.lock().get(topic).is_some_and(|since| now < *since + UNREAD_TIME)
+    }
+
+    fn note_unread<'a>(&self, topics: impl Iterator<Item = &'a str>, now: Instant) {
+        let mut unread = self.unread.lock();
+        unread.retain(|_, since| now < *since + UNREAD_TIME);
+        let room = UNREAD_TOPICS_MAX - unread.len();
+        unread.extend(topics.take(room).map(|topic| (topic.to_string(), now)));
+    }
+}
+
+#[derive(Default)]
+struct Survey<'a> {
+    losses: BTreeMap<usize, Vec<Loss>>,
+    used_topics: BTreeSet<&'a str>,
+    silent_groups: Vec<&'a str>,
+}
+
+pub(super) async fn find(inquiry: &Inquiry, surveys: &Surveys, changes: &[LossyChange]) -> Vec<Vec<Loss>> {
     let mut all = Vec::new();
     for change in changes {
         all.push(match change {
@@ -35,44 +69,85 @@ pub(super) async fn find(inquiry: &Inquiry, surveys: &Semaphore, changes: &[Loss
             _ => Vec::new(),
         });
     }
-    let removals = Vec::from_iter(changes.iter().map(|change| inquiry.removal(change)));
-    if removals.iter().all(Option::is_none) {
+    let mut removals = Removals::new();
+    for (place, removal) in changes.iter().enumerate().filter_map(|(place, it)| Some((place, inquiry.removal(it)?))) {
+        removals.entry(removal.topic).or_default().push((place, removal));
+    }
+    if removals.is_empty() {
         return all;
     }
-    let (names, mut silent) = (share_groups(inquiry), Vec::new());
-    let _turn = inquiry.ask(surveys.acquire()).await;
-    for names in names.chunks(DESCRIPTIONS_AT_ONCE) {
+    let is_repeated = inquiry.may_be_routine && removals.keys().all(|topic| surveys.is_unread(topic, clock::now()));
+    // A silent coordinator must not use up the time for the groups of the others.
+    let mut by_coordinator = BTreeMap::<_, Vec<&str>>::new();
+    for name in share_groups(inquiry).into_iter().filter(|name| !is_repeated || uses_now(inquiry, name, &removals)) {
+        by_coordinator.entry(inquiry.image.group_coordinator(name)).or_default().push(name);
+    }
+    if by_coordinator.is_empty() {
+        return all;
+    }
+    let _turn = inquiry.ask(surveys.turns.acquire()).await;
+    let calls = Vec::from_iter(by_coordinator.values().map(|names| survey(inquiry, names, &removals)));
+    let (mut silent, mut used) = (Vec::new(), BTreeSet::new());
+    for found in join_all(calls).await {
+        found.losses.into_iter().for_each(|(place, new)| add(&mut all[place], new));
+        silent.extend(found.silent_groups);
+        used.extend(found.used_topics);
+    }
+    if inquiry.may_be_routine && !is_repeated {
+        surveys.note_unread(removals.keys().copied().filter(|topic| !used.contains(topic)), clock::now());
+    }
+    for (place, removal) in removals.values().flatten().filter(|_| !silent.is_empty()) {
+        all[*place].extend(unchecked(&silent, *removal));
+    }
+    all
+}
+
+async fn survey<'a>(inquiry: &Inquiry, groups: &'a [&'a str], removals: &'a Removals<'a>) -> Survey<'a> {
+    let mut found = Survey::default();
+    for names in groups.chunks(DESCRIPTIONS_AT_ONCE) {
         let calls = Vec::from_iter(names.iter().map(|name| queue(inquiry, name)));
         let queues = join_all(calls).await;
-        for (name, queue) in names.iter().zip(queues) {
+        for (name, queue) in names.iter().copied().zip(queues) {
             let Some(queue) = queue else {
-                silent.push(*name);
+                found.silent_groups.push(name);
                 continue;
             };
-            for (losses, removal) in all.iter_mut().zip(&removals) {
-                for new in removal.map(|removal| of_removal(removal, &queue)).unwrap_or_default() {
-                    if losses.len() < LOSSES_MAX || losses.iter().all(|known| known.kind != new.kind) {
-                        losses.push(new);
-                    }
-                }
+            let mut topics = BTreeSet::from_iter(queue.group.partitions.iter().map(|row| row.topic.as_str()));
+            topics.extend(queue.group.dead_letters.as_ref().map(|letters| letters.topic.as_str()));
+            for (place, removal) in topics.into_iter().filter_map(|topic| removals.get(topic)).flatten() {
+                found.used_topics.insert(removal.topic);
+                add(found.losses.entry(*place).or_default(), of_queue(*removal, &queue));
             }
         }
     }
-    for (losses, removal) in all.iter_mut().zip(removals) {
-        losses.extend(removal.filter(|_| !silent.is_empty()).and_then(|removal| unchecked(&silent, removal)));
+    found
+}
+
+fn add(losses: &mut Vec<Loss>, more: Vec<Loss>) {
+    for new in more {
+        if losses.len() < LOSSES_MAX || losses.iter().all(|known| known.kind != new.kind) {
+            losses.push(new);
+        }
     }
-    all
+}
+
+/// Tells whether a present member of the group reads one of the topics, or its letters go there.
+fn uses_now(inquiry: &Inquiry, group: &str, removals: &Removals<'_>) -> bool {
+    let is_removed = |topic: &String| removals.contains_key(topic.as_str());
+    let mut members = inquiry.image.groups.groups.get(group).into_iter().flat_map(|group| group.members.values());
+    members.any(|member| matches!(&**member, GroupMember::Share(it) if it.subscribed_topics.iter().any(is_removed)))
+        || Target::of(&inquiry.image, group).is_some_and(|target| is_removed(&target.topic))
 }
 
 /// Those with dead-letter topics come first, in case the time runs out.
 fn share_groups(inquiry: &Inquiry) -> Vec<&str> {
     let all = inquiry.image.groups.groups.iter().filter(|(_, group)| matches!(group.header, GroupHeader::Share { .. }));
-    let has_letters = |name: &&str| Target::of(&inquiry.image, name).is_some();
+    let has_target = |name: &&str| Target::of(&inquiry.image, name).is_some();
     let configured = inquiry.image.configs.overrides.keys().filter_map(|resource| match resource {
         ConfigResource::Group(name) => Some(name.as_str()),
         _ => None,
     });
-    configured.filter(has_letters).chain(all.map(|(name, _)| name.as_str()).filter(|name| !has_letters(name))).collect()
+    configured.filter(has_target).chain(all.map(|(name, _)| name.as_str()).filter(|name| !has_target(name))).collect()
 }
 
 /// Returns `None` if the coordinator does not respond. A group that does not exist has an empty description.
@@ -86,16 +161,15 @@ async fn describe(inquiry: &Inquiry, name: &str) -> Option<DescribeGroupResponse
 }
 
 async fn queue(inquiry: &Inquiry, name: &str) -> Option<Queue> {
-    let group = describe(inquiry, name).await?;
-    let letters = group.dead_letters.as_ref().filter(|letters| inquiry.image.topic_ids.contains_key(&letters.topic));
-    let mut unsent_letters = letters.map_or(Some(0), |letters| letters.records);
-    if let (Some(letters), Some(records @ 1..)) = (letters, unsent_letters) {
-        let progress = describe(inquiry, &format!("{REDRIVE_GROUP_PREFIX}{name}")).await.unwrap_or_default();
-        let rows = progress.partitions.iter().filter(|row| row.topic == letters.topic);
-        let passed: u64 = rows.filter_map(|row| u64::try_from(row.committed? - row.log_start?).ok()).sum();
-        unsent_letters = Some(records.saturating_sub(passed));
+    let mut group = describe(inquiry, name).await?;
+    if let Some(letters) = group.dead_letters.as_mut().filter(|it| !inquiry.image.topic_ids.contains_key(&it.topic)) {
+        letters.records = Some(0);
     }
-    Some(Queue { group, unsent_letters })
+    let redrive = match has_letters(&group) {
+        true => describe(inquiry, &format!("{REDRIVE_GROUP_PREFIX}{name}")).await,
+        false => None,
+    };
+    Some(Queue::new(group, &redrive.unwrap_or_default()))
 }
 
 /// A group gives up its unwritten letters together with its dead-letter topic.
@@ -106,69 +180,19 @@ async fn of_configs(inquiry: &Inquiry, change: &ConfigChange) -> Option<Loss> {
     unwritten(group, describe(inquiry, group).await.map(|group| group.queue.map_or(0, |queue| queue.archiving)))
 }
 
-fn of_removal(removal: Removal<'_>, Queue { group, unsent_letters }: &Queue) -> Vec<Loss> {
-    let (name, topic, mut losses) = (&group.name, &removal.topic.name, Vec::new());
-    let rows = || group.partitions.iter().filter(|row| row.topic == *topic && row.queue.is_some());
-    // Unfinished records and dead ones without letters lie at or above the group's start.
-    let affected = || rows().filter(|row| row.committed < removal.below(row.partition));
-    let waiting_in = |row: &GroupPartition| row.queue.as_ref().map_or(0, |queue| queue.archiving);
-    let jobs_in = |row: &GroupPartition| {
-        let deleted = removal.below(row.partition)?.abs_diff(row.committed.unwrap_or(0));
-        Some(row.lag?.unsigned_abs().saturating_sub(waiting_in(row)).min(deleted))
-    };
-    let (waiting, jobs) = (affected().map(waiting_in).sum::<u64>(), affected().map(jobs_in).sum::<Option<u64>>());
-    let words =
-        format!("this deletes {} jobs in topic {topic} that share group {name} has not finished", as_many_as(jobs));
-    losses.extend(loss(LossKind::Jobs, jobs, words));
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    let Some(letters) = &group.dead_letters else { return losses };
-    let loses_originals = !letters.copies_records
-        && rows().any(|row| {
-            let is_empty = row.log_start.is_some() && row.log_start == row.log_end;
-            !is_empty && row.log_start < removal.below(row.partition)
-        });
-    if unsent_letters.is_none() && (loses_originals || letters.topic == *topic) {
-        losses.extend(unchecked(&[name.as_str()], removal));
+    #[test]
+    fn few_topics_count_as_unread_and_only_for_a_while() {
+        let (surveys, now) = (Surveys::new(), clock::now());
+        let names = Vec::from_iter((0..2 * UNREAD_TOPICS_MAX).map(|number| number.to_string()));
+        surveys.note_unread(names.iter().map(String::as_str), now);
+        assert_eq!(names.iter().filter(|name| surveys.is_unread(name, now)).count(), UNREAD_TOPICS_MAX);
+        let later = now + UNREAD_TIME;
+        assert!(!surveys.is_unread("0", later));
+        surveys.note_unread(["new"].into_iter(), later);
+        assert!(surveys.is_unread("new", later));
     }
-    let unsent = unsent_letters.unwrap_or(0);
-    if letters.topic == *topic {
-        let words = format!(
-            "this deletes {} dead letters of share group {name} that `highwater group redrive` has not sent back",
-            as_many_as(Some(unsent))
-        );
-        losses.extend(loss(LossKind::DeadLetters, Some(unsent), words));
-        let words =
-            format!("the dead records of share group {name} wait until its dead-letter topic {topic} exists again");
-        losses.extend(loss(LossKind::Dependent, None, words).filter(|_| removal.purged.is_none()));
-    }
-    losses.extend(match letters.copies_records {
-        true => unwritten(name, Some(waiting)),
-        false => without_copies(name, waiting, if loses_originals { unsent } else { 0 }),
-    });
-    losses
-}
-
-fn unchecked(groups: &[&str], removal: Removal<'_>) -> Option<Loss> {
-    let words =
-        format!("cannot check whether {} may still need topic {}", named("share group", groups), removal.topic.name);
-    loss(LossKind::Unchecked, None, words)
-}
-
-fn unwritten(group: &str, records: Option<u64>) -> Option<Loss> {
-    let words = format!(
-        "this gives up {} dead records of share group {group}, whose letters are not written yet. To keep them, mend \
-         the problem that `highwater group describe` names, and wait until they are written",
-        records.map_or_else(|| as_many_as(None), thousands)
-    );
-    loss(LossKind::DeadLetters, records, words)
-}
-
-fn without_copies(group: &str, waiting: u64, unsent: u64) -> Option<Loss> {
-    let first = if waiting > 0 { "mend the problem that `highwater group describe` names, and " } else { "" };
-    let words = format!(
-        "this gives up {} dead records of share group {group}, because its letters have no copies of them. To keep \
-         them, {first}send them to another topic with `highwater group redrive --to`",
-        as_many_as(Some(waiting + unsent))
-    );
-    loss(LossKind::DeadLetters, Some(waiting + unsent), words)
 }

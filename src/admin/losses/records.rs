@@ -1,7 +1,8 @@
 //! Asks the leaders how many records a change deletes, and how many of them are scheduled.
 
-use super::inquiry::{Inquiry, Removal, as_many_as, loss};
+use super::inquiry::Inquiry;
 use crate::schedules;
+use highwater_admin_api::losses::{Removal, as_many_as, loss, of_schedule};
 use highwater_group::log_ends::{LogEnds, Question};
 use highwater_ids::TopicPartition;
 use highwater_metadata::group_partition::has_fixed_partitions;
@@ -19,10 +20,10 @@ type Ends = BTreeMap<TopicPartition, LogEnds>;
 
 pub(super) async fn count(inquiry: &Inquiry, changes: &[LossyChange]) -> Vec<Vec<Loss>> {
     let removed = changes.iter().filter_map(|change| inquiry.removal(change));
-    let questions = Vec::from_iter(removed.flat_map(removed_partitions).map(Question::of));
+    let questions = Vec::from_iter(removed.flat_map(|removal| removed_partitions(inquiry, removal)).map(Question::of));
     let (ends, mut all) = (ask(inquiry, questions).await, Vec::new());
     for change in changes {
-        let mut losses = inquiry.removal(change).map(|removal| of_removal(removal, &ends)).unwrap_or_default();
+        let mut losses = inquiry.removal(change).map(|removal| of_removal(inquiry, removal, &ends)).unwrap_or_default();
         if let LossyChange::Configs(change) = change {
             let topics = inquiry.image.stricter_retentions(&inquiry.parts.config.kafka, change);
             let others = topics.len().saturating_sub(TOPICS_MAX);
@@ -54,17 +55,18 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> {
     (0..).take(topic.partitions.len()).map(|number| TopicPartition::new(topic.id, number))
 }
 
-fn removed_partitions(removal: Removal<'_>) -> Vec<TopicPartition> {
-    partitions(removal.topic).filter(|id| removal.below(id.partition).is_some()).collect()
+fn removed_partitions(inquiry: &Inquiry, removal: Removal<'_>) -> Vec<TopicPartition> {
+    let all = inquiry.image.topic_by_name(removal.topic).into_iter().flat_map(|topic| partitions(topic));
+    all.filter(|id| removal.below(id.partition).is_some()).collect()
 }
 
 fn records_below(ends: &LogEnds, offset: i64) -> u64 {
     u64::try_from(offset.min(ends.log_end.0).saturating_sub(ends.log_start.0)).unwrap_or(0)
 }
 
-fn of_removal(removal: Removal<'_>, ends: &Ends) -> Vec<Loss> {
+fn of_removal(inquiry: &Inquiry, removal: Removal<'_>, ends: &Ends) -> Vec<Loss> {
     let of_partition = |id: TopicPartition| Some(records_below(ends.get(&id)?, removal.below(id.partition)?));
-    let (name, records) = (&removal.topic.name, removed_partitions(removal).into_iter().map(of_partition).sum());
+    let (name, records) = (removal.topic, removed_partitions(inquiry, removal).into_iter().map(of_partition).sum());
     let mut losses = Vec::from_iter(loss(
         LossKind::Records,
         records,
@@ -100,7 +102,7 @@ async fn of_retention(inquiry: &Inquiry, topic: &Topic, Retention { ms, bytes, c
 
 pub(super) async fn of_schedules(inquiry: &Inquiry, changes: &[LossyChange]) -> Vec<Vec<Loss>> {
     let removals = Vec::from_iter(changes.iter().map(|change| inquiry.removal(change)));
-    let names = BTreeSet::from_iter(removals.iter().flatten().map(|removal| removal.topic.name.as_str()));
+    let names = BTreeSet::from_iter(removals.iter().flatten().map(|removal| removal.topic));
     if names.is_empty() {
         return Vec::new();
     }
@@ -112,19 +114,4 @@ pub(super) async fn of_schedules(inquiry: &Inquiry, changes: &[LossyChange]) -> 
             .collect()
     });
     removals.iter().map(|removal| schedules.iter().filter_map(|one| of_schedule((*removal)?, one)).collect()).collect()
-}
-
-fn of_schedule(removal: Removal<'_>, schedule: &Schedule) -> Option<Loss> {
-    let Schedule { topic, target, .. } = schedule;
-    let records = (!schedule.unknown).then_some(schedule.scheduled + schedule.uncounted);
-    if *topic == removal.topic.name {
-        let words =
-            format!("this deletes {} scheduled records, which topic {target} will never get", as_many_as(records));
-        loss(LossKind::Scheduled, records, words)
-    } else if *target == removal.topic.name && removal.purged.is_none() {
-        let words = format!("schedule topic {topic} delivers nothing until its target {target} exists again");
-        loss(LossKind::Dependent, None, words)
-    } else {
-        None
-    }
 }

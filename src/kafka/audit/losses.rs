@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Kafka Streams purges the records that it has processed from topics with this suffix, at each commit.
 const REPARTITION_SUFFIX: &str = "-repartition";
+/// A request with a timeout of 0 is carried out too.
+const WAIT_MIN: Duration = Duration::from_millis(250);
 
 #[derive(Clone)]
 pub(super) struct WithLosses<C> {
@@ -71,5 +73,9 @@ pub(super) async fn of_purge(
 
 /// Leaves most of the client's `timeout` for the change itself.
 async fn find(context: &RequestContext, items: &[LossyChange], timeout: Duration) -> Vec<Vec<Loss>> {
-    if items.is_empty() { Vec::new() } else { context.services.losses.find(items, LOSSES_WAIT.min(timeout / 4)).await }
+    if items.is_empty() {
+        Vec::new()
+    } else {
+        context.services.losses.find(items, (timeout / 4).clamp(WAIT_MIN, LOSSES_WAIT)).await
+    }
 }
