@@ -28,6 +28,7 @@ impl Story {
         powered.environment.push(("HIGHWATER_KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"));
         powered.environment.push(("HIGHWATER_KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", replicas));
         powered.environment.push(("HIGHWATER_KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1"));
+        powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_CANARY_INTERVAL_MS", "0"));
         powered.start_all(Under::Shim);
         powered.create_topic("ready", 1);
         powered.cluster.create_topic("t", 1, nodes.min(2).into(), configs);
@@ -262,16 +263,22 @@ fn a_bad_sector_in_an_index_stops_neither_reads_nor_writes() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_leader_with_a_full_disk_stays_eligible() {
-    let mut story = Story::new("full-eligible", 3, &["min.insync.replicas=2"]);
-    story.write(0..5);
+    let mut story = Story::new("full-eligible", 3, &["min.insync.replicas=2", "index.interval.bytes=1"]);
+    // Each removed file frees space on the imitated disk, so the index must be larger than those of a start.
+    let producer: BaseProducer = story.client().set("batch.num.messages", "1").create().unwrap();
+    (0..2_000).for_each(|_| producer.send(BaseRecord::<(), _>::to("t").payload("x")).unwrap());
+    producer.flush(DEADLINE).unwrap();
     let (leader, follower) = story.pair("t");
     story.0.stop(follower);
     story.wait_alone("t", leader);
     story.0.stop(leader);
     story.0.forget(leader);
-    // The start needs space to make this index again.
-    fs::remove_file(story.segment(leader, "t").with_extension("timeindex")).unwrap();
+    // The start needs space to make the indexes again.
+    for extension in ["index", "timeindex"] {
+        fs::remove_file(story.segment(leader, "t").with_extension(extension)).unwrap();
+    }
     let below = story.segment(leader, "t").parent().unwrap().to_path_buf();
     story.0.set_faults(leader, &[Fault::Full { below, bytes: 0 }]);
     story.0.start(leader, Under::Shim);
