@@ -113,6 +113,7 @@ features! {
     6 EligibleFromRestore "eligible replicas of restored partitions";
     /// The image keeps the forks of partitions, and committed offsets carry their topic id and epoch.
     6 Forks "positions that follow unclean elections and recreated topics";
+    6 Hold "the hold on deletions, and the offsets that a recovery adopts";
     6 StoredPurges "purges that hold under every leader";
     6 Resignations "eligible leaders with a full disk";
 }
@@ -134,11 +135,8 @@ impl Level {
     pub const OLDEST: Level = Level(1);
     /// The newest level of the releases that know no levels. They do not announce one, and ignore the stored one.
     pub const UNANNOUNCED_MAX: Level = Level(4);
-    /// The lowest level of a recovered cluster. A recovery raises the level no further, because it does not ask the
-    /// survivors for their releases.
+    /// The lowest level of a recovered cluster, because no older release knows a recovered history.
     pub const RECOVERED_MIN: Level = Level(5);
-    /// The newest level of the first release that obeys the hold on deletions. It does so at every level.
-    pub const OBEYS_HOLD_MIN: Level = Level(6);
 
     /// Returns the newest level of this release. A simulated node may play an older one.
     pub fn newest() -> Level {

@@ -13,7 +13,7 @@
 //! `levels` says what may be stored before an upgrade is finalized. `voters` has the rules for changing the voters of
 //! the Raft group. `config_view` and `config_edit` describe and change configs, for the Kafka APIs and the admin API
 //! alike. `schemas` holds the schema registry's part of the image. `history` tells where logs have lost records,
-//! and `purges` which records were deleted on request.
+//! and `purges` which records were deleted on request. `hold_parts` names the deletions that wait.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -32,6 +32,7 @@ pub mod group_memory;
 pub mod group_partition;
 pub mod handicap;
 pub mod history;
+mod hold_parts;
 pub mod image;
 pub mod intent;
 pub mod internal_topic;

@@ -57,6 +57,7 @@ impl Command {
                 Some(Kind::AwaitVoters(_)) => Some(Feature::ListedVoters),
                 Some(Kind::Disks(_)) => Some(Feature::TierNotes),
                 Some(Kind::Schemas(_)) => Some(Feature::Schemas),
+                Some(Kind::Hold(_)) => Some(Feature::Hold),
                 Some(Kind::History(_)) => Some(Feature::Forks),
                 Some(Kind::Leaders(_)) => Some(Feature::StoredPurges),
             },
@@ -81,7 +82,6 @@ impl Intent {
             | Intent::MoveAway { .. }
             | Intent::UnregisterBroker { .. }
             | Intent::DescribeQuorum
-            | Intent::EndHold(_)
             | Intent::ChangeVoters(_)
             | Intent::ReportDamage { .. }
             | Intent::Barrier
@@ -102,6 +102,7 @@ impl Intent {
             Intent::ChangeBucket(change) => of_bucket_change(change),
             Intent::EnableGroups(groups) => Some(groups.feature()),
             Intent::ChangeSchemas(_) => Some(Feature::Schemas),
+            Intent::EndHold(_) => Some(Feature::Hold),
             Intent::ChangeHistory(_) => Some(Feature::Forks),
             Intent::ChangeByLeaders(_) => Some(Feature::StoredPurges),
         }

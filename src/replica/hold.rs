@@ -4,7 +4,7 @@ use super::registry::PartitionRegistry;
 use highwater_config::topic::TopicConfig;
 use highwater_log::disk::folder_set::member::FolderState;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::hold::{HOLD_AS_CONFIGS, HoldPart};
+use highwater_metadata::image::hold::HoldPart;
 
 /// Returns the configs that the replicas of a topic obey. A held topic has no cleanup policy. Its local retention goes
 /// on, because that removes only records that the bucket has.
@@ -13,12 +13,6 @@ pub(super) fn obeyed(image: &Image, topic: &str, config: TopicConfig) -> TopicCo
         true => TopicConfig { delete: false, compact: false, ..config },
         false => config,
     }
-}
-
-/// Tells whether open replicas may need other configs. The restore of a cluster holds each topic before it has records.
-pub(super) fn has_changed(before: &Image, image: &Image) -> bool {
-    let [old, new] = [before, image].map(|image| image.configs.overrides.get(&HOLD_AS_CONFIGS));
-    !image.tiers.bucket.is_restoring() && !old.zip(new).is_some_and(|(old, new)| old.ptr_eq(new)) && old != new
 }
 
 /// Tells whether this node may delete by its configs. Without a quorum it may miss a longer retention, and then become

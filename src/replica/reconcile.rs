@@ -178,7 +178,7 @@ impl Reconciler {
                 }
             }
         }
-        affected.all_configs |= hold::has_changed(&self.image, &image);
+        affected.all_configs |= image.holds_other_topics_than(&self.image);
         self.image = image.clone();
         self.registry.node.contacts.show(&image, &affected.expired, clock::now());
         // Stored before the partitions act on the image, because a follower's epoch is checked against it.

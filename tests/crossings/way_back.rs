@@ -1,7 +1,8 @@
 //! A recovery and a restore take the newest facts, and delete nothing until an operator has seen what would go.
 
+use crate::released::rollback::LAST_RELEASE;
 use crate::support::leaders::{partitions, wait_in_sync};
-use crate::support::{Cluster, wait_for};
+use crate::support::{self, Cluster, wait_for};
 use crate::tier::support::*;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -250,6 +251,58 @@ fn lost_offsets_return_from_a_checkpoint_that_outlasts_the_hold() {
         );
     }
     released.assert_ok("the release");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn groups_repeat_the_work_whose_untiered_results_are_lost() {
+    let (_bucket, store) = bucket();
+    let cluster = start("back-results", 3, &store, &["offsets.topic.num.partitions=1", NO_DELAY]);
+    cluster.create_topic("t", 1, 3, &TIERED);
+    cluster.create_topic("results", 1, 3, &[]);
+    produce(&cluster, "t", 0..50);
+    until_ok(&cluster, 1, "group reset-offsets old --topic t --to-offset 10 --execute");
+    json(&cluster, "tier sync");
+    cluster.stop(1);
+    produce_old(&cluster, "results", 0, 10..40);
+    for command in [
+        "group reset-offsets old --topic t --to-offset 40 --execute",
+        "group reset-offsets new --topic t --to-offset 40 --execute",
+        "group config set workers share.auto.offset.reset=earliest",
+        "consume t --share workers --max 20",
+        "group config set workers share.auto.offset.reset=latest",
+        "tier sync",
+    ] {
+        until_ok(&cluster, 2, command);
+    }
+    lose_majority(&cluster);
+
+    let warnings = recover(&cluster);
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    ["t", "__consumer_offsets"].into_iter().for_each(|topic| wait_in_sync(&cluster, topic));
+    assert_eq!(consume(&cluster, "t --group old"), Vec::from_iter(10..50));
+    assert_eq!(consume(&cluster, "t --group new"), Vec::from_iter(0..50));
+    assert_eq!(until_ok(&cluster, 1, "consume t --share workers --max 1").trim().parse(), Ok(0));
+    assert!(warnings.contains("NOT ADOPTED") && warnings.contains("new, old, workers"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_recovery_with_the_new_binary_finalizes_the_upgrade_and_holds_deletions() {
+    if !support::have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
+    let cluster = Cluster::reserve("back-level", 3);
+    let (dir, port) = (cluster.dir.display().to_string(), cluster.port.to_string());
+    support::run(LAST_RELEASE, &["dev", "--detach", "--dir", &dir, "--port", &port]).assert_ok("dev");
+    cluster.create_topic("t", 1, 3, &[]);
+    produce(&cluster, "t", 0..5);
+    lose_majority(&cluster);
+    cluster.kill(1);
+
+    assert!(recover(&cluster).contains("FINALIZES AN UPGRADE, from feature level 5 to 6"));
+    assert_eq!(json(&cluster, "cluster upgrade status")["level"], 6);
+    assert_eq!(json(&cluster, "cluster hold status")["topics"][0]["name"], "t");
 }
 
 #[test]

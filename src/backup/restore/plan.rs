@@ -9,7 +9,7 @@ use highwater_controller::adoption::plan::{self, Adoption, AdoptionFacts, WayBac
 use highwater_ids::BrokerId;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::command::ConfigChange;
-use highwater_metadata::levels::Level;
+use highwater_metadata::levels::{FINALIZE_COMMAND, Feature};
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
 use highwater_text::words::named;
 use highwater_tier::checkpoint::contents::{Contents, Secrets};
@@ -23,7 +23,7 @@ pub(crate) struct Plan {
     pub contents: Contents,
     pub access: Vec<AccessChange>,
     pub configs: Vec<ConfigChange>,
-    /// The restore begins a hold, which all brokers obey.
+    /// The restore begins a hold.
     pub holds_deletions: bool,
     pub findings: Findings,
     pub warnings: Vec<String>,
@@ -43,8 +43,14 @@ impl Plan {
         let (files, image) = (broker_files(cluster).await?, cluster.parts.image());
         let Adoption { mut contents, access, configs, inherited, mut warnings } =
             plan::make(AdoptionFacts { way, image: &image, checkpoint, contents, secrets, files });
-        let holds_deletions = !request.read_only
-            && image.brokers.values().all(|broker| broker.registration.level() >= Level::OBEYS_HOLD_MIN);
+        let holds_deletions = !request.read_only && image.allows(Feature::Hold);
+        if !request.read_only && !holds_deletions {
+            warnings.push(format!(
+                "feature level {} has NO HOLD on deletions, so retention and compaction apply at once, by configs that \
+                 may be outdated; better upgrade all nodes and run `{FINALIZE_COMMAND}` first",
+                image.level()
+            ));
+        }
 
         let retentions = contents.topics.iter().map(|topic| (topic.id, inherited.retention(&topic.configs))).collect();
         let mut findings =

@@ -4,6 +4,7 @@ use super::recoverer::Recoverer;
 use super::report;
 use highwater_controller::recovery::plan::{self, Plan, PlanFacts};
 use highwater_controller::recovery::roster::{self, Roster, RosterRefusal};
+use highwater_metadata::levels::Level;
 use highwater_metadata::raft::contacts::CUT_OFF_AFTER;
 use highwater_platform::{clock, random, threads};
 use highwater_proto::admin::{RecoverRequest, RecoveryReport};
@@ -47,6 +48,7 @@ impl Recoverer {
         let facts = self.plan_facts(roster.clone()).await?;
         self.check_checkpoints(&facts)?;
         let (checkpoint, lineage) = (facts.bucket.newest_number(), facts.image.lineage());
+        let level = (facts.level > Level::RECOVERED_MIN).then_some(facts.level.0.into());
         let Plan { recovery, .. } = make_plan(facts).await?;
         if request.token.is_empty() {
             return Ok(report::planned(&recovery));
@@ -66,6 +68,7 @@ impl Recoverer {
             lost: lost.iter().copied().collect(),
             replaces: roster.pending.into_iter().collect(),
             checkpoint,
+            level,
         };
         let accepted = self.accept(order).await;
         self.progress(&request.token, &lost).ok_or_else(|| match accepted {

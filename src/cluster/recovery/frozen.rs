@@ -5,10 +5,10 @@
 
 use super::command::make_plan;
 use super::hearing;
-use super::recoverer::{Ending, Recoverer};
+use super::recoverer::{Ending, Recoverer, ordered_level};
 use futures::future::join_all;
 use highwater_controller::producer_ids;
-use highwater_controller::recovery::plan::Plan;
+use highwater_controller::recovery::plan::{Plan, PlanFacts};
 use highwater_controller::recovery::roster::{self, RosterRefusal};
 use highwater_ids::*;
 use highwater_metadata::raft::snapshot::FILE_BYTES_MAX;
@@ -84,13 +84,18 @@ impl Recoverer {
             return Err(Setback::Void("the members or their metadata have changed since the plan".to_string()));
         }
 
-        let facts = self.plan_facts(roster).await?;
+        let facts = PlanFacts { level: ordered_level(order), ..self.plan_facts(roster).await? };
         let is_frozen = |examined: &Examination| {
             examined.is_frozen
                 && examined.node.as_ref().and_then(|node| node.pending.as_ref()).is_some_and(|it| it.id == order.id)
         };
         if !facts.examinations.iter().all(is_frozen) {
             return Err(Setback::Waiting("the survivors stop serving, and restart".to_string()));
+        }
+        // Release 0.5 drops the order's level, and does not prepare its directory for it.
+        let is_unprepared = |node: &&Greeting| node.pending.as_ref().is_some_and(|it| it.level != order.level);
+        if let Some(node) = facts.examinations.iter().filter_map(|it| it.node.as_ref()).find(is_unprepared) {
+            return Err(Setback::Void(format!("node {} took the order with an older release", node.node_id)));
         }
         // The survivors' Raft logs stand still only now.
         let examined = facts

@@ -149,11 +149,12 @@ impl Recoverer {
                 _ if me.cluster_id != order.cluster_id || !is_survivor => return refuse("it has another data directory now"),
                 Some(pending) if pending.id == order.id => return Ok(()),
                 Some(pending) if !order.replaces.contains(&pending.id) => return refuse("it takes part in another recovery"),
+                _ if ordered_level(&order) > Level::newest() => return refuse("it runs an older release now"),
                 // The order may be late, and its recovery long over.
                 _ if me.has_quorum || own.node.quorum.lineage_text() != order.lineage => return refuse("it has a controller again"),
                 _ => {}
             }
-            own.format.prepare(Level::RECOVERED_MIN).await.map_err(Status::unavailable)?;
+            own.format.prepare(ordered_level(&order)).await.map_err(Status::unavailable)?;
             logging::warn!(recovery = order.id, lost = ?order.lost, "this node takes part in a recovery from a lost majority");
             own.store_order(Some(order)).await
         })
@@ -186,6 +187,10 @@ impl Recoverer {
         }
         Ok(())
     }
+}
+
+pub(super) fn ordered_level(order: &Order) -> Level {
+    order.level.map_or(Level::RECOVERED_MIN, Level::of_field)
 }
 
 fn restarting() -> Status {

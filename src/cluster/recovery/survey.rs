@@ -4,9 +4,10 @@ use super::recoverer::Recoverer;
 use futures::future::{join_all, try_join_all};
 use highwater_client::peers;
 use highwater_controller::recovery::bucket::BucketView;
-use highwater_controller::recovery::plan::PlanFacts;
+use highwater_controller::recovery::plan::{PlanFacts, recovered_level};
 use highwater_controller::recovery::roster::{Response, Roster};
 use highwater_ids::TopicId;
+use highwater_metadata::levels::Level;
 use highwater_metadata::quorum::recovery::WholeLog;
 use highwater_metadata::raft::types::{LogId, RaftNodeId};
 use highwater_platform::address::host_and_port;
@@ -68,6 +69,7 @@ impl Recoverer {
             is_frozen: self.node.quorum.is_frozen(),
             boot_id: self.boot_id.clone(),
             clean_stop: self.clean_stop,
+            newest_level: Some(Level::newest().0.into()),
             saved_configs: Some(self.replicas.answer_saved_configs()),
             topics: topics
                 .into_iter()
@@ -131,7 +133,8 @@ impl Recoverer {
         let (last_contact_ms, image) = (self.node.quorum.last_contact_ms(), self.whole_log().await?.image);
         let bucket = self.replicas.bucket.get().ok_or_else(|| Status::unavailable("the node is starting"))?;
         let bucket = BucketView::read(bucket.as_ref(), &image).await;
-        Ok(PlanFacts { roster, image, last_contact_ms, examinations, bucket, file: self.config.kafka.clone() })
+        let level = recovered_level(&image, &examinations);
+        Ok(PlanFacts { roster, image, last_contact_ms, examinations, bucket, level, file: self.config.kafka.clone() })
     }
 
     async fn examine_at(&self, address: &str, with_replicas: bool) -> Result<Examination, Status> {

@@ -3,7 +3,6 @@
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
-use highwater_metadata::image::hold::HOLD_AS_CONFIGS;
 use highwater_tier::checkpoint::contents::{ConfigsByResource, Contents, Secrets};
 use highwater_tier::checkpoint::supplement;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +17,6 @@ pub(super) fn configs(own: SavedFacts<'_>, saved: SavedFacts<'_>, removes: bool)
         for (resource, values) in &secrets.configs {
             all.entry(resource.clone()).or_default().extend(values.clone());
         }
-        // A controller of release 0.5 takes the hold for configs.
-        all.remove(&HOLD_AS_CONFIGS);
         all
     });
     let is_default = |name: &str| supplement::inherited_configs().any(|(_, synonym)| synonym == name);

@@ -13,6 +13,8 @@ use highwater_metadata::internal_topic::InternalTopic;
 use highwater_proto::metadata::Recovery;
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_text::words::first_listed;
+use highwater_tier::checkpoint::offsets::SHARE_START;
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
@@ -35,22 +37,39 @@ pub(super) fn add_offsets_topic(image: &mut Image, saved: &SavedState, file: &Br
 }
 
 /// Marks the partitions of `__consumer_offsets` that the checkpoint may be ahead of. Returns the warnings about groups.
+///
+/// Nobody knows where a group writes its results. So no offsets are adopted if any of those may be lost.
 pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Option<&SavedState>) -> Vec<String> {
     let Some(topic) = recovery.topics.values().find(|topic| topic.name == OFFSETS_TOPIC) else { return Vec::new() };
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let verdict = |group: &str| topic.partitions[partition_for(group, count).unsigned_abs() as usize].verdict();
     let is_newer = saved.is_some_and(|saved| saved.is_newer);
     let is_behind = |group: &&str| match verdict(group) {
+        _ if image.holds(HoldPart::SavedOffsets(partition_for(group, count))) => true,
         Verdict::Complete => false,
         Verdict::CompleteUntilLastContact => is_newer,
         _ => true,
     };
     let offsets = saved.into_iter().flat_map(|saved| saved.checkpoint.contents.offsets.values().flatten());
-    let adopted: BTreeSet<&str> = offsets.map(|one| one.group.as_str()).filter(is_behind).collect();
-    let mut warnings = Vec::new();
-    if let Some(saved) = saved.filter(|_| !adopted.is_empty()) {
+    let behind: BTreeSet<&str> = offsets.clone().map(|one| one.group.as_str()).filter(is_behind).collect();
+    let (mut warnings, short) = (Vec::new(), short_untiered_topics(image, recovery, is_newer));
+    if !short.is_empty() && !behind.is_empty() {
+        image.apply(image.index, &hold::command((0..count).map(|number| (HoldPart::SavedOffsets(number), None))));
+        for one in
+            offsets.filter(|it| behind.contains(it.group.as_str()) && !it.group.starts_with(REDRIVE_GROUP_PREFIX))
+        {
+            image.mark_lost_group(&one.group, one.partitions.iter().any(|it| it.metadata == SHARE_START));
+        }
+        warnings.push(format!(
+            "The checkpoint's offsets are NOT ADOPTED, because results may be missing from untiered topics: {}. These \
+             groups repeat their work from their surviving offsets, or from the oldest record where they have none, \
+             unless you reset them: {}.",
+            first_listed(short, NAMED_MAX),
+            first_listed(&behind, NAMED_MAX)
+        ));
+    } else if let Some(saved) = saved.filter(|_| !behind.is_empty()) {
         // A partition that still waits since an earlier recovery keeps its checkpoint, which has the older epochs.
-        let parts = adopted.iter().map(|group| HoldPart::SavedOffsets(partition_for(group, count)));
+        let parts = behind.iter().map(|group| HoldPart::SavedOffsets(partition_for(group, count)));
         let parts = parts.filter(|part| is_newer || !image.holds(*part));
         let marking = hold::command(parts.map(|part| (part, i64::try_from(saved.number).ok())));
         image.apply(image.index, &marking);
@@ -58,15 +77,14 @@ pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Optio
             "These groups get the offsets of checkpoint {} where the survivors have older ones or none, and repeat \
              their later work: {}.",
             saved.number,
-            first_listed(&adopted, NAMED_MAX)
+            first_listed(&behind, NAMED_MAX)
         ));
-        warnings.extend(lost_results(image, recovery, is_newer));
     }
     let outcomes = [(Verdict::Lost, "is LOST"), (Verdict::MayBeMissing, "may be old or missing")];
     for (wanted, outcome) in
         outcomes.into_iter().filter(|(it, _)| topic.partitions.iter().any(|one| one.verdict() == *it))
     {
-        let groups = image.groups.groups.keys().filter(|it| verdict(it) == wanted && !adopted.contains(it.as_str()));
+        let groups = image.groups.groups.keys().filter(|it| verdict(it) == wanted && !behind.contains(it.as_str()));
         let groups = Vec::from_iter(groups);
         if !groups.is_empty() {
             warnings.push(format!(
@@ -79,18 +97,13 @@ pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Optio
     warnings
 }
 
-/// A checkpoint's offsets are matched only with the records of tiered topics.
-fn lost_results(image: &Image, recovery: &Recovery, is_newer: bool) -> Option<String> {
+/// Names the untiered topics that may lack results. A checkpoint's offsets match only the records of tiered topics.
+fn short_untiered_topics<'a>(image: &Image, recovery: &'a Recovery, is_newer: bool) -> BTreeSet<&'a String> {
     let is_whole =
         |verdict| verdict == Verdict::Complete || (verdict == Verdict::CompleteUntilLastContact && !is_newer);
     let untiered = recovery.topics.values().filter(|it| !is_internal(&it.name) && !image.configs.is_tiered(&it.name));
     let short = untiered.filter(|topic| !topic.partitions.iter().all(|partition| is_whole(partition.verdict())));
-    let names = BTreeSet::from_iter(short.map(|topic| &topic.name));
-    (!names.is_empty()).then(|| {
-        format!(
-            "Results that those groups wrote to untiered topics may be missing. Reset the groups that write to {} to \
-             the last contact.",
-            first_listed(names, NAMED_MAX)
-        )
-    })
+    // A link copies the records of its mirrors again.
+    let is_mirror = |name: &String| image.topic_ids.get(name).is_some_and(|id| image.mirrors.is_read_only(*id));
+    short.map(|topic| &topic.name).filter(|name| !is_mirror(name)).collect()
 }

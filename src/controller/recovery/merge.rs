@@ -10,7 +10,6 @@ use highwater_metadata::command::{Command, ConfigChange};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_metadata::levels::Level;
 use highwater_metadata::needed_features::of_config;
 use highwater_text::times;
 use highwater_text::words::{counted, listed, named};
@@ -122,7 +121,7 @@ fn adopted(image: &Image, saved: &SavedState, adoption: &Adoption) -> String {
 
 /// The lost nodes may have finalized an upgrade, of which no survivor has heard.
 fn leave_out_newer_configs(image: &Image, contents: &mut Contents) -> Option<String> {
-    let (level, mut left_out) = (image.level().max(Level::RECOVERED_MIN), BTreeSet::new());
+    let (level, mut left_out) = (image.level(), BTreeSet::new());
     for configs in contents.topics.iter_mut().map(|topic| &mut topic.configs).chain(contents.configs.values_mut()) {
         configs.retain(|name, value| {
             let is_allowed = of_config(name, value).is_none_or(|feature| level.has(feature));

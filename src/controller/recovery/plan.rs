@@ -6,12 +6,13 @@ use super::verdict::{SurvivingReplica, judge};
 use super::{groups, merge, topics};
 use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
+use highwater_metadata::command::Command;
 use highwater_metadata::encoding::digest;
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::RELEASE_COMMAND;
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::levels::Level;
+use highwater_metadata::levels::{Feature, LEVEL_FEATURE, Level};
 use highwater_proto::cluster::{Examination, Member, ReplicaEnds};
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{Node, RecoveredTopic, Recovery};
@@ -28,6 +29,8 @@ pub struct PlanFacts {
     /// Those of all survivors, with their replicas.
     pub examinations: Vec<Examination>,
     pub bucket: BucketView,
+    /// The level to which the recovery raises a lower one.
+    pub level: Level,
     /// The configs of the source's file.
     pub file: BrokerConfigs,
 }
@@ -48,14 +51,16 @@ struct BrokerLogs {
 
 /// Costs O(image).
 pub fn make(facts: PlanFacts) -> Plan {
-    let PlanFacts { roster, mut image, last_contact_ms, examinations, bucket, file } = facts;
+    let PlanFacts { roster, mut image, last_contact_ms, examinations, bucket, level, file } = facts;
     let logs: BTreeMap<BrokerId, BrokerLogs> = examinations.iter().filter_map(|it| broker_logs(&image, it)).collect();
     let checkpoint = bucket.newest_number();
     let (before, files) = (image.clone(), logs.iter().map(|(id, logs)| (*id, logs.file.clone())).collect());
+    image.apply(image.index, &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level: level.0 });
     let mut warnings = merge::merge(&mut image, &bucket, files);
     topics::seal_promoted(&mut image, &before, |id| committed_end(&before, &logs, id));
     // The checkpoint with which a restore took the bucket has the offsets of another cluster.
     let saved = bucket.saved().filter(|saved| saved.checkpoint.contents.cluster == image.cluster_id);
+    let saved = saved.filter(|_| image.allows(Feature::Hold));
     if let Some(saved) = saved {
         groups::add_offsets_topic(&mut image, saved, &file, &Vec::from_iter(logs.keys().copied()));
     }
@@ -76,7 +81,7 @@ pub fn make(facts: PlanFacts) -> Plan {
     };
     warnings.splice(0..0, consequences(&image, &recovery, &logs, bucket.unseen_at_ms().is_some()));
     warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved));
-    warnings.extend(level_and_hold(&before, &examinations));
+    warnings.extend(level_and_hold(before.level(), image.level(), &examinations));
     recovery.warnings = warnings;
     recovery.token = token(&image, &recovery, &roster, checkpoint);
     Plan { recovery, image }
@@ -175,29 +180,44 @@ fn consequences(
     warnings
 }
 
-/// Says whether the recovery finalizes an upgrade, and where the hold counts.
-fn level_and_hold(image: &Image, examinations: &[Examination]) -> Vec<String> {
-    let (level, lowest, mut warnings) = (image.level(), Level::RECOVERED_MIN, Vec::new());
-    if level < lowest {
-        warnings.push(format!(
-            "THE RECOVERY FINALIZES AN UPGRADE, from feature level {level} to {lowest}. Afterwards no node can run a \
+/// Returns the newest level that all survivors know, or the image's if that is higher.
+pub fn recovered_level(image: &Image, examinations: &[Examination]) -> Level {
+    examinations.iter().map(newest_level).fold(Level::newest(), Level::min).max(image.level()).max(Level::RECOVERED_MIN)
+}
+
+fn newest_level(examination: &Examination) -> Level {
+    examination.newest_level.map_or(Level::RECOVERED_MIN, Level::of_field)
+}
+
+/// Says whether the recovery finalizes an upgrade, and whether it begins a hold.
+fn level_and_hold(before: Level, level: Level, examinations: &[Examination]) -> Vec<String> {
+    let finalizing = (before < level).then(|| {
+        format!(
+            "THE RECOVERY FINALIZES AN UPGRADE, from feature level {before} to {level}. Afterwards no node can run a \
              release before {}.",
-            lowest.first_release()
-        ));
-    }
-    warnings.push(format!(
-        "Retention, compaction and all other deletions of older data are then on hold, so disks fill. \
-         `{RELEASE_COMMAND}` shows what would go, and ends the hold."
-    ));
-    if level < Level::OBEYS_HOLD_MIN {
-        let older = examinations.iter().filter(|it| it.saved_configs.is_none()).filter_map(|it| it.node.as_ref());
-        let advice = match Vec::from_iter(older.map(|node| node.node_id)) {
-            older if older.is_empty() => "Start no such node until the hold has ended".to_string(),
-            older => format!("Better start {} with this release first", named("node", &older)),
-        };
-        warnings.push(format!("A node of release 0.5 ignores the hold. {advice}."));
-    }
-    warnings
+            level.first_release()
+        )
+    });
+    let hold = if level.has(Feature::Hold) {
+        format!(
+            "Retention, compaction and all other deletions of older data are then on hold, so disks fill. \
+             `{RELEASE_COMMAND}` shows what would go, and ends the hold."
+        )
+    } else {
+        format!(
+            "At feature level {level} there is NO HOLD on deletions, so an outdated retention may delete the recovered \
+             records at once. NO OFFSETS of groups are adopted from a bucket."
+        )
+    };
+    let older = examinations.iter().filter(|it| !newest_level(it).has(Feature::Hold));
+    let older = Vec::from_iter(older.filter_map(|it| it.node.as_ref()).map(|node| node.node_id));
+    let advice = (!older.is_empty()).then(|| {
+        format!(
+            "Start the new binary on {} first, in place of release 0.5, and ask for a new plan.",
+            named("node", &older)
+        )
+    });
+    [finalizing, Some(hold), advice].into_iter().flatten().collect()
 }
 
 /// Returns a hash of all that the operator agrees to. Offsets are left out, because a surviving leader still takes
@@ -207,22 +227,30 @@ fn token(image: &Image, recovery: &Recovery, roster: &Roster, checkpoint: Option
     let nodes = (recovery.source, directories(&recovery.survivors), directories(&recovery.lost), &roster.pending);
     let verdicts = |topic: &RecoveredTopic| Vec::from_iter(topic.partitions.iter().map(|partition| partition.verdict));
     let topics = Vec::from_iter(recovery.topics.iter().map(|(id, topic)| (id, verdicts(topic))));
-    format!("{:016x}", digest(&(image.lineage().to_string(), nodes, topics, checkpoint)))
+    format!("{:016x}", digest(&(image.lineage().to_string(), nodes, topics, checkpoint, image.level())))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use highwater_metadata::levels::LEVEL_FEATURE;
 
     #[test]
-    fn the_plan_says_when_it_finalizes_an_upgrade_and_where_the_hold_is_ignored() {
-        let told = [4, 5, 6].map(|level| {
+    fn a_recovery_rises_to_the_level_that_all_survivors_know_and_says_so() {
+        let planned = |before: i16, other: Option<i32>| {
             let mut image = Image::default();
-            image.features.insert(LEVEL_FEATURE.into(), level);
-            let words = level_and_hold(&image, &[]).join(" ");
-            (words.contains("FINALIZES AN UPGRADE"), words.contains("ignores the hold"))
-        });
-        assert_eq!(told, [(true, true), (false, true), (false, false)]);
+            image.features.insert(LEVEL_FEATURE.into(), before);
+            let survivors = [Some(6), other].map(|newest_level| Examination {
+                newest_level,
+                node: Some(Default::default()),
+                ..Default::default()
+            });
+            let level = recovered_level(&image, &survivors);
+            let words = level_and_hold(Level(before), level, &survivors).join(" ");
+            (level.0, ["FINALIZES", "NO HOLD", "new binary"].map(|word| words.contains(word)))
+        };
+        assert_eq!(planned(4, None), (5, [true, true, true]));
+        assert_eq!(planned(5, None), (5, [false, true, true]));
+        assert_eq!(planned(5, Some(6)), (6, [true, false, false]));
+        assert_eq!(planned(6, Some(6)), (6, [false, false, false]));
     }
 }

@@ -2,11 +2,10 @@
 
 use crate::facts::Facts;
 use highwater_metadata::image::hold::{HoldPart, RELEASE_COMMAND};
-use highwater_metadata::levels::Level;
 use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::{Note, Warning};
 use highwater_text::times;
-use highwater_text::words::{counted, named};
+use highwater_text::words::counted;
 
 /// The age from which a hold counts as forgotten.
 const FORGOTTEN_MS: i64 = 86_400_000;
@@ -25,23 +24,12 @@ pub(crate) fn hold(facts: &Facts) -> Vec<Finding> {
         counted(topics as u64, "topic"),
         times::shown(since_ms)
     );
-    let mut findings = vec![
+    vec![
         Finding::new(severity, problem)
             .because("Their configs may be outdated. Disks and the bucket fill meanwhile, whatever the retention is.")
             .mend(
                 "Look at what would be deleted, correct the configs, and end the hold. --topic ends it for one topic.",
             )
             .run(RELEASE_COMMAND),
-    ];
-    let older = image.brokers.iter().filter(|(_, it)| !it.fenced && it.registration.level() < Level::OBEYS_HOLD_MIN);
-    let older = Vec::from_iter(older.map(|(id, _)| *id));
-    if !older.is_empty() {
-        findings.push(
-            Finding::new(Warning, format!("The hold has no effect on {}.", named("broker", &older)))
-                .because("Releases before 0.6 go on deleting by their configs.")
-                .mend("Upgrade all nodes, or check the retention of your topics now.")
-                .run("highwater cluster upgrade status"),
-        );
-    }
-    findings
+    ]
 }

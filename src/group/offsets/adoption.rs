@@ -17,7 +17,6 @@ use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::{HoldPart, RELEASE_COMMAND};
 use highwater_metadata::intent::Intent;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::NO_START;
 use highwater_metadata::share_state::patch::ALL_OFFSETS;
 use highwater_platform::clock;
@@ -137,7 +136,7 @@ impl GroupRuntime {
                         metadata: one.metadata.into(),
                         commit_ms: clock::wall_ms(),
                         expire_ms: None,
-                        stamp: Stamp { topic: image.allows(Feature::Forks).then_some(topic.id), epoch },
+                        stamp: Stamp { topic: Some(topic.id), epoch },
                     });
                     offsets.apply(end, &name, one.partition, value.clone());
                     let key = OffsetKey { group: group.clone(), topic: name.clone(), partition: one.partition };

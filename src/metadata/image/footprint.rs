@@ -51,6 +51,7 @@ impl Image {
 + self.purges.0.len() * ENTRY_BYTES
             + self.schemas.schemas.len() * SCHEMA_BYTES
             + (self.schemas.subjects.len() + self.schemas.ids.len()) * SMALL_MAP_BYTES
+            + self.hold.0.len() * ENTRY_BYTES / 2
             + self.schemas.settings.len() * ENTRY_BYTES
             + self.flows.flows.len() * ENTRY_BYTES
             // A snapshot's schemas are in memory twice while it is read.

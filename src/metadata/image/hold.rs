@@ -1,70 +1,48 @@
 //! The hold on deletions after a recovery or a restore (docs/internals/recovery.md#the-hold).
-//!
-//! It is stored as configs of a broker that cannot exist. Every release applies those alike, so the hold needs no feature
-//! level, and a recovery need not give up the rollback for it.
 
 use super::root::Image;
-use crate::command::{Command, ConfigChange, ConfigResource};
+use crate::command::Command;
 use crate::group_partition::is_internal;
-use highwater_ids::{BrokerId, TopicId};
-use serde::{Deserialize, Serialize};
+use crate::hold_parts::entries;
+use crate::levels::Feature;
+use highwater_proto::metadata::change::Kind;
+use imbl::ordmap::DiffItem;
 
-/// No broker has this id, so no client sees or changes these configs.
-pub const HOLD_AS_CONFIGS: ConfigResource = ConfigResource::Broker(BrokerId(-2));
+pub use crate::hold_parts::HoldPart;
+
 pub const RELEASE_COMMAND: &str = "highwater cluster hold release";
 /// The parts that one intent or command names.
 pub const PARTS_PER_CHANGE: usize = 1_000;
 
-/// One part of the hold. Each has a number as its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HoldPart {
-    /// Stray directories, expired offsets, older checkpoints and garbage. The value is the time of the beginning.
-    Cluster,
-    /// The retention and compaction of a topic. The value is the time of the beginning.
-    Topic(TopicId),
-    /// The checkpoint from which this partition of `__consumer_offsets` has yet to store offsets. The value is its
-    /// number. The coordinator ends this part, not the operator.
-    SavedOffsets(i32),
-}
-
-impl HoldPart {
-    fn key(self) -> String {
-        match self {
-            HoldPart::Cluster => "cluster".to_string(),
-            HoldPart::Topic(id) => format!("topic.{id}"),
-            HoldPart::SavedOffsets(partition) => format!("offsets.{partition}"),
-        }
-    }
-
-    fn of_key(key: &str) -> Option<HoldPart> {
-        match key.split_once('.') {
-            Some(("topic", id)) => id.parse().ok().map(|id| HoldPart::Topic(TopicId(id))),
-            Some(("offsets", partition)) => partition.parse().ok().map(HoldPart::SavedOffsets),
-            _ => (key == "cluster").then_some(HoldPart::Cluster),
-        }
-    }
-}
-
 /// Returns the command that sets these parts. `None` ends one.
 pub fn command(parts: impl IntoIterator<Item = (HoldPart, Option<i64>)>) -> Command {
-    let set = parts.into_iter().map(|(part, value)| (part.key(), value.map(|value| value.to_string()))).collect();
-    Command::SetConfigs { changes: vec![ConfigChange { resource: HOLD_AS_CONFIGS, set }] }
+    Kind::Hold(entries(parts)).into()
 }
 
 impl Image {
     /// Returns the value of a part that is held.
     pub fn held(&self, part: HoldPart) -> Option<i64> {
-        self.configs.overrides.get(&HOLD_AS_CONFIGS)?.get(&part.key())?.parse().ok()
+        self.hold.0.get(&part).copied()
     }
 
     pub fn holds(&self, part: HoldPart) -> bool {
         self.held(part).is_some()
     }
 
-    /// Returns all stored parts, also those of topics that do not exist.
+    /// Returns all stored parts, also those of topics that a restore is about to create.
     pub fn hold_parts(&self) -> impl Iterator<Item = (HoldPart, i64)> + '_ {
-        let stored = self.configs.overrides.get(&HOLD_AS_CONFIGS).into_iter().flatten();
-        stored.filter_map(|(key, value)| Some((HoldPart::of_key(key)?, value.parse().ok()?)))
+        self.hold.0.iter().map(|(part, value)| (*part, *value))
+    }
+
+    /// Tells whether the hold of an existing topic has begun or ended since the image `before`.
+    pub fn holds_other_topics_than(&self, before: &Image) -> bool {
+        !before.hold.0.ptr_eq(&self.hold.0)
+            && before.hold.0.diff(&self.hold.0).any(|item| match item {
+                DiffItem::Add(HoldPart::Topic(id), _) | DiffItem::Remove(HoldPart::Topic(id), _) => {
+                    self.topic(*id).is_some()
+                }
+                _ => false,
+            })
     }
 
     /// Returns the parts that wait for an operator, each with the time of its beginning.
@@ -83,28 +61,50 @@ impl Image {
 
     /// Begins the hold of a recovery. The internal topics are still compacted, because their coordinators rely on it.
     pub(super) fn hold_everything(&mut self, now_ms: i64) {
+        if !self.allows(Feature::Hold) {
+            return;
+        }
         let topics = self.topics.values().filter(|topic| !is_internal(&topic.name));
         let parts = topics.map(|topic| HoldPart::Topic(topic.id)).chain([HoldPart::Cluster]);
-        let holding = command(parts.map(|part| (part, Some(now_ms))));
-        self.apply(self.index, &holding);
+        self.hold.0.extend(parts.map(|part| (part, now_ms)));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use highwater_ids::RaftIndex;
-    use uuid::Uuid;
+    use crate::image::layout::{decode_image, encode_image};
+    use crate::levels::LEVEL_FEATURE;
+    use highwater_ids::*;
+
+    const TOPIC: TopicId = TopicId(uuid::Uuid::max());
+
+    fn recovered_at(level: i16) -> Image {
+        let mut image = Image::default();
+        image.features.insert(LEVEL_FEATURE.into(), level);
+        image.add_unseen_partition((TOPIC, "t"), vec![BrokerId(1)], LeaderEpoch(0));
+        image.recover(Default::default(), &Default::default());
+        image
+    }
 
     #[test]
-    fn a_hold_needs_no_level_and_leaves_nothing_behind() {
-        let parts = [HoldPart::Cluster, HoldPart::SavedOffsets(3), HoldPart::Topic(TopicId(Uuid::max()))];
-        let (mut image, holding) = (Image::default(), command(parts.map(|part| (part, Some(7)))));
-        assert_eq!(holding.feature(), None);
-        image.apply(RaftIndex(1), &holding);
-        assert_eq!(Vec::from_iter(image.hold_parts()), parts.map(|part| (part, 7)));
-        assert_eq!(Vec::from_iter(image.unreleased_parts()), [(HoldPart::Cluster, 7)]);
-        image.apply(RaftIndex(2), &command(parts.map(|part| (part, None))));
-        assert!(image.configs.overrides.is_empty());
+    fn the_hold_waits_for_level_6() {
+        assert_eq!([5, 6].map(|level| recovered_at(level).hold_parts().count()), [0, 2]);
+        assert_eq!(command([(HoldPart::Cluster, None)]).feature(), Some(Feature::Hold));
+    }
+
+    #[test]
+    fn the_hold_is_stored_and_a_deleted_topic_takes_its_part_along() {
+        let mut held = recovered_at(6);
+        held.apply(held.index, &command([(HoldPart::SavedOffsets(0), Some(7))]));
+        assert_eq!(decode_image(&encode_image(&held).unwrap()).unwrap().hold, held.hold);
+        let (release, deletion) =
+            (command([(HoldPart::Topic(TOPIC), None)]), Command::DeleteTopics { topics: vec![TOPIC] });
+        for (ending, concerns_replicas) in [(release, true), (deletion, false)] {
+            let mut image = held.clone();
+            image.apply(image.index, &ending);
+            assert_eq!(Vec::from_iter(image.hold_parts()), [(HoldPart::Cluster, 0), (HoldPart::SavedOffsets(0), 7)]);
+            assert_eq!(image.holds_other_topics_than(&held), concerns_replicas);
+        }
     }
 }

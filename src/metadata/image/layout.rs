@@ -37,9 +37,10 @@ const NOTES: u32 = 5;
 const RECOVERIES: u32 = 6;
 const SCHEMAS: u32 = 7;
 const HISTORY: u32 = 8;
-const TIER_NOTES: u32 = 11;
-const PURGES: u32 = 12;
-const FLOWS: u32 = 14;
+const HOLD: u32 = 9;
+const TIER_NOTES: u32 = 10;
+const PURGES: u32 = 11;
+const FLOWS: u32 = 12;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let mut body = Vec::new();
@@ -128,6 +129,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (RECOVERIES, image.recoveries.encode_to_vec()),
         (SCHEMAS, encode_schemas(&image.schemas)),
         (HISTORY, image.history.encode()),
+        (HOLD, image.hold.encode()),
         (TIER_NOTES, image.tier_notes.encode()),
         (PURGES, image.purges.encode()),
         (FLOWS, image.flows.encode_to_vec()),
@@ -206,6 +208,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             }
             SCHEMAS => image.schemas = Arc::new(Schemas::decode(&read_bytes(from, bytes)?)?),
             HISTORY => image.history = History::decode(&read_bytes(from, bytes)?)?,
+            HOLD => image.hold.change(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
             TIER_NOTES => image.tier_notes = TierNotes::decode(&read_bytes(from, bytes)?)?,
             PURGES => image.purges = Purges::decode(&read_bytes(from, bytes)?)?,
             unknown => return Err(CodecError::UnknownSection(unknown)),

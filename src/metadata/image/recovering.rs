@@ -69,6 +69,22 @@ impl Image {
         self.index_replicas(TopicPartition::new(id, number), &replicas);
     }
 
+    /// Marks a group whose progress may be missing, and adds it if only a checkpoint knows it. Needs level 6.
+    pub fn mark_lost_group(&mut self, name: &str, is_share: bool) {
+        let header = match is_share {
+            true => GroupHeader::Share { epoch: 0, tenure: 0, topics_hash: 0, is_whole: true },
+            false => GroupHeader::Classic {
+                protocol_type: "consumer".into(),
+                protocol: None,
+                generation: 0,
+                leader: None,
+                is_whole: true,
+            },
+        };
+        self.groups.groups.entry(name.to_string()).or_insert_with(|| Arc::new(Group::new(header)));
+        self.history.lost_progress.insert(name.to_string(), 0);
+    }
+
     fn recover_partitions(&mut self, recovery: &mut Recovery) {
         let lost: Vec<BrokerId> = recovery.lost.iter().map(|node| BrokerId(node.id)).collect();
         self.replicas_on.clear();

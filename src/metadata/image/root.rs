@@ -9,6 +9,7 @@ use super::tiers::{TierNotes, Tiers};
 use super::topics::{Partition, Topic};
 use crate::group_partition::{OFFSETS_TOPIC, partition_for};
 use crate::history::History;
+use crate::hold_parts::HoldParts;
 use crate::purges::Purges;
 use crate::schemas::state::Schemas;
 use highwater_ids::*;
@@ -56,6 +57,8 @@ pub struct Image {
     pub schemas: Arc<Schemas>,
     #[serde(skip_serializing)]
     pub history: History,
+    #[serde(skip_serializing)]
+    pub hold: HoldParts,
     #[serde(skip_serializing)]
     pub purges: Purges,
     /// Index by name. Derived from `topics`, so it is not stored.

@@ -11,7 +11,6 @@ use highwater_metadata::access::quota::QuotaEntity;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::hold::HOLD_AS_CONFIGS;
 use highwater_metadata::image::notes::NOTES_AS_CONFIGS;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::image::topics::Topic;
@@ -127,7 +126,7 @@ impl Secrets {
 fn configs_of(image: &Image, wants_secrets: bool) -> ConfigsByResource {
     let mut found = ConfigsByResource::new();
     for (resource, values) in &image.configs.overrides {
-        if matches!(resource, ConfigResource::Topic(_)) || [NOTES_AS_CONFIGS, HOLD_AS_CONFIGS].contains(resource) {
+        if matches!(resource, ConfigResource::Topic(_)) || *resource == NOTES_AS_CONFIGS {
             continue;
         }
         let is_secret = |name: &str| {

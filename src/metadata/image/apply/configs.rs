@@ -5,7 +5,6 @@ use super::transition::Decision;
 use crate::command::*;
 use crate::event::Event;
 use crate::image::configs::CLIENT_METRICS_FEATURE;
-use crate::image::hold::HOLD_AS_CONFIGS;
 use crate::image::notes::NOTES_AS_CONFIGS;
 use crate::image::topics::Topic;
 use crate::levels::{Feature, LEVEL_FEATURE, Level};
@@ -59,7 +58,7 @@ impl Change<'_> {
         // A request that replaces all configs also names those that keep their values.
         let names: Vec<String> =
             change.set.keys().filter(|name| before.get(*name) != after.get(*name)).cloned().collect();
-        if !names.is_empty() && ![NOTES_AS_CONFIGS, HOLD_AS_CONFIGS].contains(&change.resource) {
+        if !names.is_empty() && change.resource != NOTES_AS_CONFIGS {
             self.events.push(Event::ConfigChanged { resource: change.resource.clone(), names });
         }
         if change.set.contains_key(MIN_INSYNC_REPLICAS.name()) {

@@ -20,6 +20,7 @@ impl Change<'_> {
                 let applied = Arc::make_mut(&mut self.image.schemas).apply(&change);
                 applied.map_err(|refusal| MetadataError::Invalid(refusal.to_string()))?;
             }
+            Some(Kind::Hold(change)) => self.image.hold.change(change),
             Some(Kind::History(change)) => self.change_history(change),
             Some(Kind::Leaders(change)) => self.change_by_leaders(&change),
             None => return Err(MetadataError::Invalid("the command is malformed".to_string())),

@@ -4,6 +4,7 @@ use super::Change;
 use crate::command::*;
 use crate::event::Event;
 use crate::group_partition::has_fixed_partitions;
+use crate::hold_parts::HoldPart;
 use crate::image::topics::{Partition, Topic};
 use crate::levels::Feature;
 use highwater_ids::*;
@@ -82,6 +83,7 @@ impl Change<'_> {
         self.image.topic_ids.remove(&topic.name);
         self.forget_mirror_topic(id, &topic.name);
         self.forget_tiers(id);
+        self.image.hold.0.remove(&HoldPart::Topic(id));
         // A topic created later under the same name starts with configs of its own.
         self.image.configs.overrides.remove(&ConfigResource::Topic(topic.name.clone()));
         for (number, partition) in (0..).zip(topic.partitions.iter()) {
