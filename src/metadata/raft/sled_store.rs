@@ -19,7 +19,8 @@
 //! 1. Each batch is durable before the next one begins. sled's stable point stands still within a batch, so the headers
 //!    that a batch writes cover none of its own bytes.
 //! 2. Reads write too, because sled splits, merges and moves the pages that they pass. So readers get their pairs from
-//!    memory. Only the opening and the writer read sled, a little at a time and with syncs in between.
+//!    memory. Only the opening and the writer read sled, a little at a time and with syncs in between. Release 0.5
+//!    can leave a log that is too long for memory. Until it is purged, its readers take turns with the writer, and sync.
 //!
 //! sled hardly ever shortens its file. So after a burst the store copies its few keys into a new one:
 //!
@@ -64,6 +65,8 @@ const WRITES_PER_BYTE: u64 = 6;
 const LOAD_STEP_KEYS: usize = 16;
 /// The flushed bytes after which the load syncs.
 const LOAD_SYNC_BYTES: usize = SEGMENT_BYTES / 8;
+/// Values up to this size, such as the vote, are always loaded.
+const SMALL_VALUE_BYTES: usize = 256;
 /// The space for a vote, an index, or deletions.
 const SMALL_WRITE_BYTES: u64 = 64 << 10;
 /// Blocks allocated behind the end of sled's file. With them a write succeeds even if others fill the disk between the
@@ -76,7 +79,10 @@ pub type SyncFile = Box<dyn FnMut(&File) -> io::Result<()> + Send>;
 pub(super) struct SledStore {
     dir: PathBuf,
     open: ArcSwap<OpenSled>,
+    /// An empty value stands for one that only sled has.
     pairs: PairMap,
+    /// Held from a use of sled until its bytes are durable.
+    turn: Mutex<()>,
     sync: Mutex<SyncFile>,
     reserve: Arc<Reserve>,
     rebuilt_at: Mutex<Option<Instant>>,
@@ -89,13 +95,17 @@ struct OpenSled {
 }
 
 impl OpenSled {
-    /// Reads all pairs. The bytes that sled writes for that are durable afterwards.
-    fn load_pairs(&self, dir: &Path, reserve: &Reserve) -> Result<PairMap, LogStoreError> {
+    /// Reads all keys, and the values that fit in `room_bytes`. The bytes that sled writes for that are durable afterwards.
+    fn load_pairs(&self, dir: &Path, reserve: &Reserve, mut room_bytes: usize) -> Result<PairMap, LogStoreError> {
         let (pairs, mut stored, mut unsynced_bytes) = (PairMap::default(), self.db.iter(), 0);
         loop {
             let step = stored.by_ref().take(LOAD_STEP_KEYS).collect::<Result<Vec<_>, _>>()?;
             let is_last = step.len() < LOAD_STEP_KEYS;
-            pairs.apply(step.into_iter().map(|(key, value)| (key, Some(value))));
+            pairs.apply(step.into_iter().map(|(key, value)| {
+                room_bytes = room_bytes.saturating_sub(value.len());
+                let is_kept = room_bytes > 0 || value.len() <= SMALL_VALUE_BYTES;
+                (key, Some(if is_kept { value } else { IVec::default() }))
+            }));
             unsynced_bytes += self.db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(dir))?;
             if is_last || unsynced_bytes >= LOAD_SYNC_BYTES {
                 self.file.sync_data().inspect_err(|error| folder::note_loss(dir, &error.to_string()))?;
@@ -137,15 +147,30 @@ impl SledStore {
         synced.inspect_err(|e| folder::note_loss(dir, &e.to_string()))?;
         file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
         let open = OpenSled { db, file };
-        let (pairs, open) = (open.load_pairs(dir, &reserve)?, ArcSwap::from_pointee(open));
+        let (pairs, open) =
+            (open.load_pairs(dir, &reserve, pool(Share::Raft).capacity())?, ArcSwap::from_pointee(open));
         Ok(SledStore {
             dir: dir.to_path_buf(),
             open,
             pairs,
+            turn: Mutex::default(),
             sync: Mutex::new(sync),
             reserve,
             rebuilt_at: Mutex::default(),
         })
+    }
+
+    /// Returns a value of `pairs`, or reads it from sled if it was not loaded. `None` means that it was removed meanwhile.
+    fn whole_value(&self, key: &[u8], loaded: Vec<u8>) -> Result<Option<Vec<u8>>, LogStoreError> {
+        if !loaded.is_empty() {
+            return Ok(Some(loaded));
+        }
+        let (_turn, open) = (self.turn.lock(), self.open.load());
+        let value = open.db.get(key)?;
+        if open.db.flush().map_err(|error| LogStoreError::Sled(error).note_failed_write(&self.dir))? > 0 {
+            self.make_durable()?;
+        }
+        Ok(value.map(|value| value.to_vec()))
     }
 
     /// Copies all keys into a new store in `folder`, durably.
@@ -153,7 +178,7 @@ impl SledStore {
         disk::remove_dir_all(folder)?;
         let copy = OpenSled { db: open_sled(folder)?, file: File::open(&folder.join("db"))? };
         // Each key begins with a letter.
-        for pair in self.pairs.range(&[][..]..&[u8::MAX][..]) {
+        for pair in self.range(&[][..]..&[u8::MAX][..]) {
             let (key, value) = pair?;
             copy.db.insert(key, value)?;
         }
@@ -172,11 +197,13 @@ impl SledStore {
 
 impl KeyValueStore for SledStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, LogStoreError> {
-        Ok(self.pairs.get(key))
+        self.pairs.get(key).map_or(Ok(None), |loaded| self.whole_value(key, loaded))
     }
 
     fn range(&self, keys: Range<&[u8]>) -> Pairs<'_> {
-        self.pairs.range(keys)
+        Box::new(self.pairs.range(keys).filter_map(|pair| {
+            pair.and_then(|(key, loaded)| Ok(self.whole_value(&key, loaded)?.map(|value| (key, value)))).transpose()
+        }))
     }
 
     /// A loss is noted before the caller hears of it, because the process may end at once after that.
@@ -191,6 +218,7 @@ impl KeyValueStore for SledStore {
         }
         // Make room first, because sled takes no more after one refused write.
         self.reserve.make_room((batch.bytes as u64).saturating_mul(WRITES_PER_BYTE) + SMALL_WRITE_BYTES);
+        let _turn = self.turn.lock();
         let (open, failed) = (self.open.load(), |error| LogStoreError::Sled(error).note_failed_write(&self.dir));
         if shared.iter().any(|(_, value)| value.is_none()) {
             // sled frees the pages that the last purge has emptied only when a read passes them.
@@ -267,6 +295,20 @@ fn open_sled(dir: &Path) -> Result<sled::Db, LogStoreError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_that_is_too_long_for_memory_is_read_from_the_disk() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut store = SledStore::open(folder.path(), Reserve::none(folder.path()), Box::new(|_| Ok(()))).unwrap();
+        let written = Vec::from_iter((0..100_u8).map(|key| (vec![key], vec![key; 1_000])));
+        let changes = written.iter().cloned().map(|(key, value)| (key, Some(value))).collect();
+        store.write(WriteBatch { changes, bytes: 0 }).unwrap();
+        store.pairs = store.open.load().load_pairs(folder.path(), &store.reserve, 10_500).unwrap();
+        let all = &[0_u8][..]..&[100][..];
+        assert_eq!(store.pairs.range(all.clone()).map(|pair| pair.unwrap().1.len()).sum::<usize>(), 10_000);
+        assert_eq!(Vec::from_iter(store.range(all).map(Result::unwrap)), written);
+        assert_eq!(store.get(&[99]).unwrap(), Some(vec![99; 1_000]));
+    }
 
     #[test]
     fn readers_make_sled_write_nothing() {
