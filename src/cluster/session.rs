@@ -28,8 +28,8 @@ const HEARTBEATS_MAX: usize = 4;
 /// Interval at which a repeated warning is logged again.
 const WARN_EVERY: Duration = Duration::from_secs(3);
 
-/// A broker that has taken no metadata for this long sends no heartbeats, so that the controller fences it. Its metadata
-/// disk may hang, and it would never hear of new leaders. A controller without a majority fences nobody.
+/// A broker that is stuck in one write of metadata for this long would never hear of new leaders. It sends no heartbeats,
+/// so that the controller fences it. A silent quorum is no such reason, because it hits all brokers at once.
 const DEAF_AFTER: Duration = Duration::from_secs(10);
 
 /// The broker epoch before the first registration.
@@ -161,7 +161,7 @@ impl Session {
                 _ = tick.tick() => {
                     if self.is_deaf() {
                         answered = clock::now();
-                        self.warn_once("this node takes no metadata; check the quorum, and the disk of data_dir".into());
+                        self.warn_once("this node cannot store metadata; check the disk of data_dir".into());
                     }
                     if clock::now().saturating_duration_since(answered) > self.parts.silence_max {
                         return SessionEnd::Broken(format!("controller {} does not answer", leader.node));
@@ -208,7 +208,7 @@ impl Session {
     }
 
     fn is_deaf(&self) -> bool {
-        self.parts.node.quorum.stale_ms().is_some_and(|ms| Duration::from_millis(ms) > DEAF_AFTER)
+        self.parts.node.quorum.append_age().is_some_and(|age| age > DEAF_AFTER)
     }
 
     fn send_heartbeat(&mut self, sender: &mpsc::Sender<Heartbeat>) {

@@ -124,6 +124,11 @@ impl Quorum {
         Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
     }
 
+    /// Returns for how long this node has been storing one message of a leader; `None` if it is storing none.
+    pub fn append_age(&self) -> Option<Duration> {
+        self.core.failover.appending_since.lock().map(|since| clock::now().saturating_duration_since(since))
+    }
+
     /// Returns the last sign of life that this node had of the present or the previous controller.
     pub fn last_sign_of(&self, controller: BrokerId) -> Option<LeaderSign> {
         self.core.failover.signs.of(controller)

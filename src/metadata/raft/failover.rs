@@ -50,6 +50,8 @@ pub(crate) struct Failover {
     changed: Arc<Notify>,
     /// When the Raft core last took a message of a leader that can commit.
     followed: Arc<Mutex<Option<Instant>>>,
+    /// When the Raft core got the append that it has not finished yet.
+    pub appending_since: Arc<Mutex<Option<Instant>>>,
     pub signs: Arc<LeaderSigns>,
 }
 
@@ -63,8 +65,8 @@ impl Failover {
         silence: Duration,
     ) -> Failover {
         let election_state = Arc::new(Mutex::new(ElectionState::new(me, silence, clock::now())));
-        let (changed, followed, signs) = (Arc::default(), Arc::default(), Arc::default());
-        let failover = Failover { raft, me, transport, log, election_state, changed, followed, signs };
+        let (changed, followed, appending_since, signs) = Default::default();
+        let failover = Failover { raft, me, transport, log, election_state, changed, followed, appending_since, signs };
         tokio::spawn(failover.clone().watch_leader());
         tokio::spawn(failover.clone().campaign_when_due());
         tokio::spawn(failover.clone().measure_round_trips());

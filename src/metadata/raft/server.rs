@@ -9,6 +9,7 @@ use super::identity::ClusterIdentity;
 use super::last_contact::LastContact;
 use super::types::*;
 use highwater_ids::RaftIndex;
+use highwater_platform::clock;
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_server::{self, RaftServer};
 use openraft::error::{Fatal, InstallSnapshotError, RaftError};
@@ -166,7 +167,10 @@ impl raft_server::Raft for RaftService {
             if let Some(first) = request.entries.first().filter(|_| follows) {
                 service.times.learn(RaftIndex(first.log_id.index), &times);
             }
-            raft.append_entries(request).await
+            *service.failover.appending_since.lock() = Some(clock::now());
+            let answer = raft.append_entries(request).await;
+            *service.failover.appending_since.lock() = None;
+            answer
         };
         let answer = self.gates.appends.pass(kind, vote, appending).await?;
         let answer = answer.map_err(fatal)?;
