@@ -86,6 +86,56 @@ fn without_the_bucket_the_leader_and_its_followers_copy_the_oldest_records_from_
     assert_eq!(committed(&cluster, "t"), Vec::from_iter((0..100).chain(200..300)));
 }
 
+#[test]
+fn the_end_of_tiering_frees_a_move_that_waits_for_a_lost_bucket() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-end-move", 3, &[url(bucket.path())], &[]);
+    let partition = create_on_node_2(&cluster, bucket.path());
+    upload(&cluster, "t", 0..40);
+    reassign(&cluster, "2,3");
+    remove_all(&partition, "segment");
+    move_with_kafka(&cluster, 3);
+    wait_for_end_of_check(&cluster);
+    end_tiering_with_kafka(&cluster);
+    wait_for_leader(&cluster, 3, 1);
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..40));
+}
+
+#[test]
+fn the_tiering_ends_although_a_follower_waits_for_a_lost_bucket() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start("tier-end-stranded", 3, &[url(bucket.path())], &[]);
+    let partition = create_on_node_2(&cluster, bucket.path());
+    upload(&cluster, "t", 0..20);
+    reassign(&cluster, "1");
+    upload(&cluster, "t", 20..40);
+    remove_all(&partition, "segment");
+    move_with_kafka(&cluster, 3);
+    end_tiering_with_kafka(&cluster);
+    wait_for_leader(&cluster, 3, 1);
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(20..40));
+}
+
+#[test]
+fn a_restore_keeps_the_records_of_a_topic_whose_tiering_was_ending() {
+    let bucket = tempfile::tempdir().unwrap();
+    let old = start("tier-end-restore", 3, &[url(bucket.path())], &[]);
+    create_on_node_2(&old, bucket.path());
+    old.create_topic("other", 1, 3, &KEPT);
+    upload(&old, "t", 0..40);
+    reassign(&old, "2,3");
+    old.stop(3);
+    end_tiering_with_kafka(&old);
+    json(&old, "tier sync");
+    old.kill(1);
+    old.kill(2);
+
+    let new = start("tier-end-restored", 3, &[url(bucket.path())], &[]);
+    json(&new, "cluster restore --yes");
+    cli(&new, "tier disable t").assert_ok("tier disable");
+    assert_eq!(consume(&new, "t --from-beginning"), Vec::from_iter(0..40));
+}
+
 /// Waits until the move of topic t has completed, or is held up.
 fn wait_for_end_of_check(cluster: &Cluster) {
     wait_for("the bucket is checked", DEADLINE, || {

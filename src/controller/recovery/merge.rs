@@ -44,6 +44,7 @@ pub(super) fn merge(image: &mut Image, view: &BucketView, files: BrokerFiles) ->
             (state.ownership, state.store_id) = (Ownership::Owned, *store_id);
             state.accepted_checkpoint = state.accepted_checkpoint.max(*newest_number);
             state.inherited_checkpoint = state.accepted_checkpoint;
+            image.tiers.partitions.clone().keys().for_each(|id| image.keep_tiered_start(*id));
         }
     }
     // A checkpoint of the former controllers must not pass for one of the new history.

@@ -35,6 +35,14 @@ impl Image {
         Some(if has_start { Ending::Copying } else { Ending::FindingStart })
     }
 
+    /// Lets a partition whose tiering ends keep all its records in the bucket. After a restore or a recovery, the disks
+    /// that had them are gone.
+    pub fn keep_tiered_start(&mut self, id: TopicPartition) {
+        if self.tier_ending(id).is_some() {
+            self.tier_notes.0.entry(id).or_default().has_final_start = true;
+        }
+    }
+
     /// Whether the partition was tiered once, and has only its disks now.
     pub fn has_ended_tiering(&self, id: TopicPartition) -> bool {
         self.tiers.partitions.get(&id).is_some_and(|entry| entry.stored.is_none())

@@ -95,6 +95,7 @@ impl Change<'_> {
         for ((number, partition), state) in (from..to).zip(partitions).zip(states) {
             if let Some(tiered) = partition.tiered {
                 self.image.tiers.partitions.insert(TopicPartition::new(*id, number), tiered);
+                self.image.keep_tiered_start(TopicPartition::new(*id, number));
             }
             self.add_partitions(*id, name, vec![state], partition.leader_epoch);
             let end = partition.tiered.map_or(Offset::ZERO, |tiered| tiered.covered_end());

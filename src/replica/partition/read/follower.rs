@@ -44,7 +44,10 @@ impl Partition {
             }
             if belongs_to_bucket(state, offset, follower) {
                 let local_start = log.log_start();
-                state.tier.iter_mut().for_each(|tier| tier.begin_wait_for_follower(clock::wall_ms()));
+                if let Some(tier) = &mut state.tier {
+                    tier.begin_wait_for_follower(clock::wall_ms());
+                    tier.note_stranded(follower.broker, !follower.fills);
+                }
                 return Err(PartitionError::MovedToBucket { local_start });
             }
             in_range(offset, log)?;
@@ -101,6 +104,7 @@ impl Partition {
         now: Instant,
         actions: &mut PendingActions,
     ) {
+        state.tier.iter_mut().for_each(|tier| tier.note_stranded(fetch.broker, false));
         let peers = self.peers(state, image);
         let (Some(log), Some(leader)) = (&state.log, state.role.leader_mut()) else { return };
         // A local start rises all the time and deletes nothing, so a follower whose last record was compared by its

@@ -66,6 +66,8 @@ pub(crate) struct TierState {
     unconfirmed_at: Option<Offset>,
     /// Set if the topic is no longer tiered. It comes from the image that `entry` is from.
     ending: Option<Ending>,
+    /// The followers that this leader has sent to the bucket, and that have not fetched since.
+    stranded: Vec<BrokerId>,
     /// A move is under way that removes replicas.
     is_losing_replicas: bool,
     /// The offsets that this leader has read in the bucket during that move.
@@ -128,6 +130,7 @@ impl TierState {
                 unconfirmed_at: None,
                 copy_problem: None,
                 ending: None,
+                stranded: Vec::new(),
                 is_losing_replicas: false,
                 seen_for_move: Range::default(),
                 start_reported_ms: None,
@@ -160,6 +163,7 @@ impl TierState {
         (self.wanted_start, self.restart) = (Offset::ZERO, Restart::No);
         (self.pending_since_ms, self.follower_wait_since_ms, self.problem) = (None, None, None);
         (self.seen_for_move, self.move_problem) = (Range::default(), None);
+        self.stranded.clear();
     }
 
     pub(crate) fn is_losing_replicas(&self) -> bool {

@@ -61,7 +61,9 @@ fn check_objects(
     }
     let mut is_whole = true;
     for partition in &site.partitions {
-        let Some(entry) = stored::entry_in(checkpoint, partition) else { continue };
+        // A restore also needs the objects of a partition whose tiering is ending.
+        let saved = checkpoint.contents.tiered_partitions().find(|(id, _)| *id == partition.id);
+        let Some((_, entry)) = saved else { continue };
         match read_segments(site, bucket, partition, &entry) {
             Ok(has_all) => is_whole &= has_all,
             Err(_) if may_be_damaged(partition) => is_whole = false,

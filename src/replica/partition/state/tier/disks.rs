@@ -44,9 +44,14 @@ impl<'a> Disks<'a> {
         self.view.replicas.iter().copied().filter(|broker| self.image.brokers.contains_key(broker))
     }
 
-    /// Returns `None` unless the start of every replica is known.
-    fn lowest_start(&self) -> Option<Offset> {
-        self.registered().map(|broker| self.start_of(broker)).min()?
+    /// Leaves out the `stranded` followers too. If the bucket is lost, they go on only once the tiering has ended.
+    fn awaited(&self, stranded: &[BrokerId]) -> impl Iterator<Item = BrokerId> {
+        self.registered().filter(move |broker| self.view.isr.contains(broker) || !stranded.contains(broker))
+    }
+
+    /// Returns `None` unless the start of every awaited replica is known.
+    fn lowest_start(&self, stranded: &[BrokerId]) -> Option<Offset> {
+        self.awaited(stranded).map(|broker| self.start_of(broker)).min()?
     }
 
     /// Returns the uploaded offsets that a move deletes from their last disk. Returns `None` until all replicas that
@@ -63,10 +68,10 @@ impl<'a> Disks<'a> {
     }
 
     /// Whether any replica could lead without the bucket, and would neither lack a record nor bring a deleted one back.
-    fn are_whole(&self, entry: &TieredPartition) -> bool {
+    fn are_whole(&self, entry: &TieredPartition, stranded: &[BrokerId]) -> bool {
         let has_all = |broker| self.view.isr.contains(&broker) && self.start_of(broker) == Some(entry.start);
         match entry.has_records() {
-            true => self.registered().all(has_all),
+            true => self.awaited(stranded).all(has_all),
             false => self.view.isr.iter().chain(&self.view.elr).all(|one| self.start_of(*one) >= Some(entry.start)),
         }
     }
@@ -75,29 +80,47 @@ impl<'a> Disks<'a> {
 impl TierState {
     pub(crate) fn next_disks_step(&mut self, disks: &Disks<'_>, now_ms: i64) -> Option<DisksStep> {
         let (entry, view) = (self.entry?, disks.view);
+        let report =
+            |fact| DisksStep::Report(DisksReport { partition: disks.id, partition_epoch: view.partition_epoch, fact });
+        // This comes first, because it frees a move whose check cannot pass in a lost bucket.
+        if let Some(fact) = self.next_stage_of_ending(disks, &entry) {
+            return Some(report(fact));
+        }
         let unseen = self.unseen_for_move(disks);
         if let Some(offsets) = unseen.clone().filter(|offsets| !offsets.is_empty()) {
             return Some(DisksStep::CheckForMove { epoch: view.leader_epoch, entry, offsets });
         }
         self.move_problem = None;
-        let fact = match self.ending {
-            _ if !disks.image.allows(Feature::TierNotes) => return None,
-            _ if unseen.is_some() && disks.image.is_move_ready(disks.id) => DisksFact::MoveIsSafe,
-            Some(Ending::FindingStart) if !entry.has_records() => DisksFact::FinalStart(entry.start),
-            Some(Ending::FindingStart) => DisksFact::FinalStart(disks.lowest_start()?),
-            Some(Ending::Copying) => {
+        if !disks.image.allows(Feature::TierNotes) {
+            return None;
+        }
+        if unseen.is_some() && disks.image.is_move_ready(disks.id) {
+            return Some(report(DisksFact::MoveIsSafe));
+        }
+        self.start_to_report(disks, &entry, now_ms).map(DisksFact::LowestStart).map(report)
+    }
+
+    fn next_stage_of_ending(&self, disks: &Disks<'_>, entry: &TieredPartition) -> Option<DisksFact> {
+        match self.ending? {
+            Ending::FindingStart if !entry.has_records() => Some(DisksFact::FinalStart(entry.start)),
+            Ending::FindingStart => disks.lowest_start(&self.stranded).map(DisksFact::FinalStart),
+            Ending::Copying => {
                 let log = disks.copy.log;
                 let has_work = self.wanted_start > entry.start
                     || log.open_transactions().next().is_some_and(|open| self.has_lost_marker(log, open.id));
-                (!has_work && disks.are_whole(&entry)).then_some(DisksFact::AllWhole)?
+                (!has_work && disks.are_whole(entry, &self.stranded)).then_some(DisksFact::AllWhole)
             }
-            None => DisksFact::LowestStart(self.start_to_report(disks, &entry, now_ms)?),
-        };
-        Some(DisksStep::Report(DisksReport { partition: disks.id, partition_epoch: view.partition_epoch, fact }))
+        }
+    }
+
+    /// Notes whether this leader has answered a follower's fetch by sending it to the bucket.
+    pub(crate) fn note_stranded(&mut self, follower: BrokerId, is_stranded: bool) {
+        self.stranded.retain(|known| *known != follower);
+        self.stranded.extend(is_stranded.then_some(follower));
     }
 
     fn start_to_report(&mut self, disks: &Disks<'_>, entry: &TieredPartition, now_ms: i64) -> Option<Offset> {
-        let (start, stored) = (disks.lowest_start()?, disks.image.disks_start(disks.id));
+        let (start, stored) = (disks.lowest_start(&[])?, disks.image.disks_start(disks.id));
         let is_due = now_ms.abs_diff(*self.start_reported_ms.get_or_insert(now_ms)) >= REPORT_INTERVAL_MS;
         (start < stored || (is_due && start > stored.max(entry.start))).then(|| {
             self.start_reported_ms = Some(now_ms);
