@@ -310,7 +310,8 @@ impl Recovery<'_> {
             let known = resumed.take().map_or_else(|| self.unchecked(files, *base), Ok)?;
             let checked = self.recover_segment(known, next_base, &mut epochs, &mut producers)?;
             let CheckedSegment { segment, end, .. } = checked;
-            (damage, length) = (damage.or(checked.kept).or(checked.lost), checked.length);
+            // Only a cut keeps this replica from leading. A read or the scrub finds the kept damage again.
+            (damage, length) = (checked.lost.or(damage).or(checked.kept), checked.length);
             is_unchanged &= !checked.was_cut;
             if !is_unchanged {
                 if checked.was_cut {

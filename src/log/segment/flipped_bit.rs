@@ -10,6 +10,11 @@ use std::{io, iter};
 
 /// That of CRC-32C, with its lowest power first.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
+/// A disk writes this many bytes at once.
+const SECTOR_BYTES: u64 = 512;
+/// The largest batch whose records are corrected. Wider damage passes for one bit once in 32,768 times at this size,
+/// and once in 512 times at 1 MiB. No later check would find it.
+const CORRECTED_BYTES_MAX: u64 = 16 * 1024;
 
 /// The right value of one byte of a file.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +58,15 @@ pub(crate) fn find(
         return Ok(None);
     };
     let Some(bit) = bit_from_end(difference, header.size() as u64 - CRC_COVERS_FROM) else { return Ok(None) };
-    let position = position + (header.size() - 1 - bit / 8) as u64;
+    let size = header.size() as u64;
+    let byte = size - 1 - bit as u64 / 8;
+    let is_credible = byte < HEADER_BYTES as u64
+        || size <= SECTOR_BYTES
+        || (size <= CORRECTED_BYTES_MAX && !has_unwritten_part(window, position, position + size)?);
+    if !is_credible {
+        return Ok(None);
+    }
+    let position = position + byte;
     Ok(window.get(position, 1)?.first().map(|byte| Correction { position, byte: byte ^ (0x80 >> (bit % 8)) }))
 }
 
@@ -83,4 +96,15 @@ fn epochs_behind(
         last = next;
     }
     Ok(epochs)
+}
+
+/// Whether the batch ends in zeros, or has only zeros in one sector. A whole batch mostly ends in one zero.
+pub(super) fn has_unwritten_part(window: &mut FileWindow<'_>, position: u64, end: u64) -> io::Result<bool> {
+    let mut is_zero = |from: u64, to: u64| Ok(window.get(from, (to - from) as usize)?.iter().all(|byte| *byte == 0));
+    for start in (position.next_multiple_of(SECTOR_BYTES)..end - 1).step_by(SECTOR_BYTES as usize) {
+        if is_zero(start, end.min(start + SECTOR_BYTES))? {
+            return Ok(true);
+        }
+    }
+    is_zero(end - 2, end)
 }

@@ -1,6 +1,6 @@
 //! Decides how a recovery gets past a damaged batch, because no other replica may have the records behind it.
 
-use super::batch_check::{FileWindow, Place, check};
+use super::batch_check::{BLOCK_BYTES, FileWindow, Place, check};
 use super::flipped_bit::{self, Correction};
 use super::torn_write::may_be_torn;
 use highwater_ids::LeaderEpoch;
@@ -29,12 +29,13 @@ pub(crate) fn decide(
         return Ok(Salvage::Correct(correction));
     }
     // The fields of the producer lie between the two counts of records, which must agree. The outcome of a transaction
-    // is not in its marker's header.
+    // is not in its marker's header. Nothing has looked for a flipped bit in the header of a larger batch.
     let is_intact = |header: &BatchHeader| {
         header.base_offset == place.next
             && header.leader_epoch >= epoch
             && header.has_all_records()
             && !header.is_control()
+            && header.size() <= BLOCK_BYTES
     };
     let Some(header) = window.header_at(position)?.filter(is_intact) else { return Ok(Salvage::Cut) };
     let (after, end) = (position + header.size() as u64, header.end_offset());

@@ -4,13 +4,11 @@
 //! replica could lead without acknowledged records.
 
 use super::batch_check::{BLOCK_BYTES, CRC_COVERS_FROM, FileWindow};
-use super::flipped_bit::bit_from_end;
+use super::flipped_bit::{bit_from_end, has_unwritten_part};
 use highwater_ids::Offset;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD};
 use std::io;
 
-/// A disk writes this many bytes at once.
-const SECTOR_BYTES: u64 = 512;
 const LENGTH_AT: usize = 8;
 const CRC_AT: usize = 17;
 
@@ -36,15 +34,4 @@ pub(super) fn may_be_torn(window: &mut FileWindow<'_>, position: u64, next: Offs
     }
     let is_in_place = BatchHeader::parse(&bytes).is_ok_and(|header| header.base_offset == next);
     Ok(!is_in_place || has_unwritten_part(window, position, end)?)
-}
-
-/// Whether the batch ends in zeros, or has only zeros in one sector. A whole batch mostly ends in one zero.
-fn has_unwritten_part(window: &mut FileWindow<'_>, position: u64, end: u64) -> io::Result<bool> {
-    let mut is_zero = |from: u64, to: u64| Ok(window.get(from, (to - from) as usize)?.iter().all(|byte| *byte == 0));
-    for start in (position.next_multiple_of(SECTOR_BYTES)..end - 1).step_by(SECTOR_BYTES as usize) {
-        if is_zero(start, end.min(start + SECTOR_BYTES))? {
-            return Ok(true);
-        }
-    }
-    is_zero(end - 2, end)
 }

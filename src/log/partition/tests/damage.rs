@@ -511,3 +511,32 @@ fn damage_without_another_copy_is_corrected_or_blanked() {
         ValidBatches::from_leader(blank).unwrap();
     }
 }
+
+#[test]
+fn recovery_corrects_no_records_that_may_have_wider_damage() {
+    for value in [vec![7; 20_000], vec![0; 2_000]] {
+        let (_data, folder) = new_folder(false);
+        let mut log = open(&folder, config());
+        log.append_as_leader(&valid(Batch::at(0).value(value).bytes()), LeaderEpoch(2), 0).unwrap();
+        append(&mut log, 1);
+        let path = log.active().log.path();
+        drop(log);
+        flip(&path, 45);
+        assert_eq!(open(&folder, config()).damage(), None, "a bit of the header");
+        flip(&path, 100);
+        let log = open(&folder, config());
+        assert_eq!((log.damage().map(|it| it.from..it.to), log.log_end()), (Some(Offset(0)..Offset(1)), Offset(2)));
+    }
+}
+
+#[test]
+fn kept_damage_does_not_hide_a_later_cut() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    (0..4).for_each(|_| append(&mut log, 1));
+    let (path, size) = (log.active().log.path(), log.active().size());
+    drop(log);
+    spoil(&path, 70);
+    spoil(&path, size / 2 + 16);
+    assert_eq!(open(&folder, config()).damage().map(|it| it.from..it.to), Some(Offset(2)..Offset(2)));
+}
