@@ -8,7 +8,6 @@ use highwater_platform::clock;
 use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::traffic::totals;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -67,9 +66,8 @@ impl ClientPorts {
     /// because the broker would then lead partitions that no client reaches.
     pub(crate) async fn follow_isolation(&mut self) -> Result<(), BrokerError> {
         let has_quorum = self.services.quorum.stale_ms().is_none();
-        let isolation = self.isolation.borrow().filter(|_| !has_quorum);
-        self.services.state.is_cut_off.store(isolation.is_some(), Ordering::Relaxed);
-        match isolation.filter(|isolation| isolation.holds_at(clock::now())) {
+        let isolation = self.isolation.borrow().filter(|isolation| !has_quorum && isolation.holds_at(clock::now()));
+        match isolation {
             Some(_) if self.tasks.is_empty() => {}
             Some(isolation) => {
                 report(isolation);

@@ -22,7 +22,6 @@ use highwater_replica::produce::topic_rules::TopicRules;
 use highwater_security::acl::authorizer::Authorizer;
 use highwater_security::acl::settings::AclSettings;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use tokio::sync::Semaphore;
 
 /// Fetch sessions of followers: one for each follower's fetcher, and those that a restart left behind.
@@ -64,8 +63,6 @@ pub struct KafkaState {
     pub record_threads_max: usize,
     pub log_limit: LogLimit,
     pub slow_log: Arc<SlowLog>,
-    /// Other brokers may have taken this one's leaderships, and it would not hear of that.
-    pub is_cut_off: AtomicBool,
 }
 
 impl KafkaState {
@@ -98,7 +95,6 @@ impl KafkaState {
             record_threads_max,
             log_limit: LogLimit::default(),
             slow_log: Arc::default(),
-            is_cut_off: AtomicBool::new(false),
         }
     }
 }

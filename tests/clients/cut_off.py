@@ -96,7 +96,7 @@ def main(binary, other_end):
     pass_record("during the cut")
     if other_end == "late":
         wait_for("the broker listens again", lambda: is_open(leader))
-        pass_record("from a new client", Producer({**settings, "acks": 1}))
+        pass_record("from a new client", Producer(settings))
     shell("iptables -F")
     observer = AdminClient({"bootstrap.servers": HOSTS[controller]})
     wait_for("the broker leads again", lambda: current_leader() == leader)

@@ -27,7 +27,7 @@ fn clients_leave_a_broker_that_is_cut_off_from_the_controller() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
-fn a_client_that_comes_to_a_cut_off_broker_later_leaves_it_and_loses_nothing() {
+fn a_client_that_comes_to_a_cut_off_broker_later_leaves_it() {
     cut_off("late");
 }
 

@@ -10,7 +10,6 @@ use crate::context::RequestContext;
 use crate::outcome::Started;
 use highwater_wire::codec::Header;
 use kafka_protocol::messages::ProduceRequest;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,11 +22,7 @@ pub(crate) async fn produce(context: RequestContext, header: Header, request: Pr
     if opening::wait(&context, &request).await {
         request = request.check_again(&context);
     }
-    let acks = match request.acks() {
-        // A successor would overwrite records that only this broker has.
-        1 if context.services.state.is_cut_off.load(Ordering::Relaxed) => -1,
-        acks => acks,
-    };
+    let acks = request.acks();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms()).unwrap_or(0));
 
     let (topics, resolved) = resolve(&context, &mut request);
