@@ -185,6 +185,12 @@ fn a_reversal_finds_a_fork_that_the_last_release_did_not_store() {
     write(&east, "east", 30);
     west.run("highwater mirror failover l --yes");
     assert_cut_and_copied(&east, &west, 130);
+    // Below level 6 a reset gets no leader epoch, whichever node coordinates it.
+    east.cluster.stop(3);
+    east.cluster.start_node(3);
+    east.wait_for("highwater group reset-offsets reset --topic whole --to-offset 2 --execute");
+    let group: serde_json::Value = east.wait_for("highwater group describe reset --json").parse().unwrap();
+    assert_eq!(group["partitions"][0]["leader_epoch"], -1, "{group}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::handle::GroupState;
 use futures::future::try_join_all;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::MirrorTopic;
+use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 
 /// An unchanged copy is written again this often within the retention of offsets. Otherwise it could expire just after
@@ -67,6 +68,10 @@ impl Coordinator {
     /// copies. The epoch is one of the source's, which ends where the mirrored records do.
     pub(super) fn mark_as_own(&self, commit: &mut OffsetCommit) {
         let image = self.runtime.image();
+        // A member's commit needs no mark, because its group has run here.
+        if commit.generation >= 0 || !image.allows(Feature::MirrorRejoin) {
+            return;
+        }
         for write in commit.offsets.iter_mut().filter(|write| write.committed.leader_epoch < 0) {
             if let Some(mirror) = mirror_of(&image, &write.topic) {
                 write.committed.leader_epoch = mirror.epoch_floor.0 - 1;

@@ -14,6 +14,7 @@ use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::NO_START;
 use highwater_platform::clock;
 use highwater_proto::metadata::RedriveJob;
@@ -263,5 +264,6 @@ pub(super) fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
 /// Returns the state epoch of an operator's reset in a mirror topic, by which the link knows to leave the start alone.
 /// No leader gets a negative epoch, and each reversal raises the floor.
 pub(super) fn epoch_of_mirror_reset(image: &Image, topic: TopicId) -> Option<i32> {
-    image.mirrors.topics.get(&topic).filter(|mirror| !mirror.is_promoted()).map(|mirror| -mirror.epoch_floor.0)
+    let mirror = image.mirrors.topics.get(&topic).filter(|mirror| !mirror.is_promoted())?;
+    image.allows(Feature::MirrorRejoin).then_some(-mirror.epoch_floor.0)
 }
