@@ -110,6 +110,28 @@ fn a_mirror_says_where_its_recovered_source_parts_and_follows_it() {
     west.wait_for("highwater mirror promote l");
 }
 
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_schedule_that_follows_its_recovered_source_keeps_its_pause() {
+    let (east, west) = (Site::start("links-pause-east", 3), Site::start("links-pause-west", 1));
+    let send = |job: &str| {
+        east.run(&format!("echo {job} | highwater produce later --delay 1d"));
+        west.wait_for(&format!("highwater consume later --from-beginning --until-end | grep {job}"));
+    };
+    east.run(CREATE_SCHEDULE);
+    link(&west, &east);
+    send("common");
+    west.run(&format!("{PAUSE}=true"));
+    east.wait_whole();
+    east.cluster.stop(1);
+    send("lost");
+    recover_from_first_node(&east);
+    for _ in 0..2 {
+        west.wait_for("highwater mirror reverse l later --cut-tail");
+        assert!(west.run("highwater topic config list later").contains("paused"));
+    }
+}
+
 /// Lets an unclean election lose the ten records that `write_lost` adds to each topic.
 fn lose_by_election(site: &Site, write_lost: impl FnOnce()) {
     for (topic, _) in TOPICS {

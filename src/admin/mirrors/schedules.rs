@@ -4,7 +4,7 @@ use super::links::Links;
 use highwater_config::schedule::{PAUSED, target_in};
 use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::Link;
+use highwater_metadata::image::mirrors::{Fault, Link, MirrorTopic};
 use highwater_metadata::intent::Intent;
 use highwater_mirror::check::{Report, Severity};
 use highwater_mirror::reverse::ReversePlan;
@@ -65,7 +65,7 @@ pub(super) async fn end_pauses(links: &Links, plan: &ReversePlan, report: &mut R
     let (image, mut changes) = (links.image(), Vec::new());
     for (name, topic) in plan.topics.iter().filter(|(name, _)| is_paused(&image, name)) {
         let mirror = image.mirrors.topics.get(&topic.topic).filter(|mirror| !mirror.is_promoted());
-        if mirror.is_some_and(|mirror| mirror.partitions.iter().any(|partition| partition.reversal.is_some())) {
+        if mirror.is_some_and(|mirror| is_only_reversed(mirror)) {
             let set = [(PAUSED.name().to_string(), None)].into();
             changes.push(ConfigChange { resource: ConfigResource::Topic(name.clone()), set });
             let remedy = "It delivers nothing as a mirror, and runs again after a promotion or a failover.";
@@ -79,6 +79,13 @@ pub(super) async fn end_pauses(links: &Links, plan: &ReversePlan, report: &mut R
         let state = "the topics are read-only mirrors now, but their schedules are still paused";
         Status::unavailable(format!("{state}; repeat the command: {error}"))
     })
+}
+
+/// A reversal has the floor as its epoch, and a rejoin has a later one.
+fn is_only_reversed(mirror: &MirrorTopic) -> bool {
+    let last_epoch = mirror.partitions.iter().filter_map(|it| it.reversal).map(|reversal| reversal.epoch).max();
+    last_epoch == Some(mirror.epoch_floor)
+        && !mirror.partitions.iter().any(|it| matches!(it.fault, Some(Fault::Diverged { .. })))
 }
 
 /// Warns of schedule topics that a reversal separates from their targets.
