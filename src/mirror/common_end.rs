@@ -87,6 +87,14 @@ impl Search {
 
     fn note(&mut self, from: Offset, found: Agreement) {
         self.presumed = self.presumed.filter(|presumed| found.difference.is_none_or(|at| at >= *presumed));
+        // A short equal stretch may lie behind an earlier difference.
+        if let Some(earlier) = found.equal_end.map(|end| self.open.start.max(end + -PROBE_OFFSETS))
+            && earlier < from
+            && (found.difference.is_some() || found.reached >= self.open.end)
+        {
+            self.next = earlier;
+            return;
+        }
         self.equal_end = found.equal_end.or(self.equal_end);
         match (found.equal_end, found.difference) {
             (None, _) => self.open.end = from,
@@ -184,6 +192,19 @@ mod tests {
         #[test]
         fn the_records_overrule_any_presumption(parting in 0..=1_000i64, presumed in prop::option::of(0..1_200i64)) {
             prop_assert_eq!(search(parting, 0..0, presumed), parting);
+        }
+    }
+
+    #[test]
+    fn a_batch_that_both_logs_got_after_they_parted_is_no_common_end() {
+        for twin in 101..1_000 {
+            let mut search = Search::new(Offset(0)..Offset(1_000), Offset(0)..Offset(1_000), None);
+            while let Some(Range { start, end }) = search.next_probe() {
+                let difference = (start.0..end.0).find(|at| *at >= 100 && *at != twin).map(Offset);
+                let equal_end = Some(difference.unwrap_or(end)).filter(|end| *end > start);
+                search.note(start, Agreement { equal_end, difference, reached: end });
+            }
+            assert_eq!(search.outcome(), Offset(100), "with an equal batch at {twin}");
         }
     }
 
