@@ -19,6 +19,7 @@ use highwater_metadata::access::acl::Operation;
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::mirrored_records::MirroredRecords;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::redrive::{epoch_of, follow_forks, mark_used, unused_from};
 use highwater_metadata::share_state::{key_of, partition_of};
@@ -155,7 +156,7 @@ impl Redriver {
         let (letters, end) = self.read_letters(share, partition, offsets).await?;
         let is_lost = |letter: &Letter| {
             let position = Position { partition: share.source.id, epoch: letter.epoch, offset: letter.offset + 1 };
-            matches!(image.continuity(position), Continuity::PartsAt(_))
+            letter.epoch == LeaderEpoch::NONE || matches!(image.continuity(position), Continuity::PartsAt(_))
         };
         let originals = read_originals(share, &letters).await?;
         let original_of = |letter: &Letter| match originals.get(&letter.offset) {
@@ -334,6 +335,13 @@ impl Redriver {
             }
         };
         let (group, source) = (share.group.clone(), share.source.clone());
+        let image = self.peers.image();
+        let is_promoted = image.mirrors.partition(source.id).is_some_and(|it| it.is_writable);
+        let undecided = || StepError::Letters("the end of the mirrored records is not known yet".into());
+        let mirrored = match is_promoted && image.allows(Feature::JobPositions) {
+            true => Some(image.mirrored_records(source.id).ok_or_else(undecided)?),
+            false => None,
+        };
         let parse = move || {
             let origin = Origin {
                 group: &group,
@@ -341,7 +349,7 @@ impl Redriver {
                 topic_id: source.id.topic,
                 partition: source.id.partition,
             };
-            letters_in(&ValidBatches::from_leader(bytes)?, &origin, offsets)
+            letters_in(&ValidBatches::from_leader(bytes)?, &origin, mirrored, offsets)
         };
         let parsed = threads::spawn_blocking(parse).await.map_err(|_| ShareError::Unloaded)?;
         parsed.map_err(|error| StepError::Letters(error.to_string()))
@@ -352,6 +360,7 @@ impl Redriver {
 fn letters_in(
     batches: &ValidBatches,
     origin: &Origin<'_>,
+    mirrored: Option<MirroredRecords>,
     offsets: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), RecordError> {
     let (mut letters, mut end, mut copied_bytes) = (Vec::new(), offsets.start, 0);
@@ -360,7 +369,8 @@ fn letters_in(
             let (records, _memory) = leased::open(&bytes, BATCH_BYTES_MAX)?;
             for record in &records {
                 let record = record?;
-                let Some((offset, epoch)) = origin.place_in(&record).filter(|_| offsets.contains(&record.offset))
+                let Some((offset, epoch)) =
+                    origin.place_in(&record, mirrored).filter(|_| offsets.contains(&record.offset))
                 else {
                     continue;
                 };

@@ -12,6 +12,7 @@ mod bookmark;
 mod jobs;
 mod letter;
 mod originals;
+mod promoted;
 mod report;
 pub(super) mod revive;
 mod sender;
@@ -20,6 +21,7 @@ pub(crate) mod topics;
 use self::bookmark::Bookmark;
 use self::jobs::{Jobs, Status};
 use self::originals::{LETTERS_FETCH_BYTES, fetch_patiently};
+use self::promoted::Promoted;
 use self::report::Report;
 use self::revive::Revive;
 use self::sender::{Rules, Sender};
@@ -127,7 +129,9 @@ pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format
     let letters_id = topics::id_of(&mut broker, &topic).await?;
     if redrive.revive {
         let records_max = max.unwrap_or(u64::MAX);
-        return Revive { group, letters: metadata, letters_id, records_max, is_executed: execute, format }.run().await;
+        let access = access.clone();
+        let revive = Revive { access, group, letters: metadata, letters_id, records_max, is_executed: execute, format };
+        return revive.run().await;
     }
     // Records that die again meanwhile get letters beyond these ends, so the command cannot run in circles.
     let ends = start_offsets(&metadata, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
@@ -157,7 +161,7 @@ pub(crate) async fn run(redrive: Redrive, access: &ClusterAccess, format: Format
     let rules = Rules { to, read: read.clone(), trusted: trust_topic, skips_refused: skip_refused, jobs, letters_id };
     let report = Report { group, dead_letter_topic: topic, is_executed: execute, ..Report::default() };
     let mut scan = Scan {
-        sender: Sender::new(topics, rules, report),
+        sender: Sender::new(topics, Promoted::new(access), rules, report),
         metadata,
         bookmark,
         records_max: max.unwrap_or(u64::MAX),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Distance between the leader epochs of a source and those of its mirror. Java clients ignore metadata with a lower
 /// epoch than one that they have seen.
-const EPOCH_DISTANCE: i32 = 100_000;
+pub(super) const EPOCH_DISTANCE: i32 = 100_000;
 /// Producer ids from here on belong to a random base. Kafka counts its own from zero, and never gets this far.
 pub const PRODUCER_ID_BASE_MIN: i64 = 1 << 40;
 /// Ids stay below 2^53, so that tools which read JSON numbers as doubles keep every digit.

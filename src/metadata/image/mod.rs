@@ -25,6 +25,7 @@ pub mod groups;
 pub mod hold;
 pub mod layout;
 mod level;
+pub mod mirrored_records;
 pub mod mirrors;
 pub mod notes;
 mod persistent;

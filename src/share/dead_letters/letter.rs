@@ -3,6 +3,7 @@
 use crate::types::{DeadRun, DeathCause};
 use bytes::Bytes;
 use highwater_ids::{LeaderEpoch, Offset, TopicId};
+use highwater_metadata::image::mirrored_records::MirroredRecords;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Record;
 use highwater_wire::dead_letters::{
@@ -64,15 +65,23 @@ pub(crate) struct Origin<'a> {
 
 impl Origin<'_> {
     /// Returns the offset of the dead record, and the latest epoch that it can have. Returns `None` unless `letter` is
-    /// about a record of this share partition.
-    pub(crate) fn place_in(&self, letter: &Record<'_>) -> Option<(Offset, LeaderEpoch)> {
+    /// about a record of this share partition, or of the source from which it has `mirrored` records.
+    pub(crate) fn place_in(
+        &self,
+        letter: &Record<'_>,
+        mirrored: Option<MirroredRecords>,
+    ) -> Option<(Offset, LeaderEpoch)> {
         let header = |name| str::from_utf8(letter.headers().find(|(key, _)| *key == name)?.1?).ok();
-        let is_own = header(GROUP_HEADER)? == self.group
-            && header(PARTITION_HEADER)?.parse() == Ok(self.partition)
-            && header(TOPIC_ID_HEADER)?.parse() == Ok(self.topic_id.0);
+        let is_own = header(GROUP_HEADER)? == self.group && header(PARTITION_HEADER)?.parse() == Ok(self.partition);
+        let topic = TopicId(header(TOPIC_ID_HEADER)?.parse().ok()?);
         let offset = header(OFFSET_HEADER)?.parse().ok().filter(|offset| is_own && *offset >= 0)?;
         let epoch = header(LEADER_EPOCH_HEADER).and_then(|epoch| epoch.parse().ok()).unwrap_or(i32::MAX);
-        Some((Offset(offset), LeaderEpoch(epoch)))
+        let (offset, epoch) = (Offset(offset), LeaderEpoch(epoch));
+        if topic == self.topic_id {
+            return Some((offset, epoch));
+        }
+        // Mirrored records have epochs of this cluster. So any record below the seal is the dead one, and none above.
+        Some((offset, if mirrored?.include(topic, epoch, offset)? { LeaderEpoch(i32::MAX) } else { LeaderEpoch::NONE }))
     }
 
     /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one. A repeated step
@@ -127,6 +136,21 @@ mod tests {
         let records: Vec<_> = DeadRecord::all_of(&run).collect();
         let payloads = value_bytes.iter().map(|size| Payload { key: None, value: Some(vec![0; *size].into()) });
         ORIGIN.batch(records.iter().zip(payloads), (bytes_max, false), LeaderEpoch(4), 1_000).build().unwrap()
+    }
+
+    #[test]
+    fn a_letter_of_the_former_source_names_a_record_only_below_the_seal() {
+        let (letters, copy) =
+            (batch(&[1, 1], 10_000), Origin { topic_id: TopicId(uuid::Uuid::from_u128(1)), ..ORIGIN });
+        let records = Records::open(&letters, 0).unwrap();
+        let places = |mirrored| Vec::from_iter(records.iter().filter_map(|it| copy.place_in(&it.unwrap(), mirrored)));
+        let mirrored = MirroredRecords { source: ORIGIN.topic_id, epoch: LeaderEpoch(9), end: Offset(8) };
+        assert_eq!(places(Some(mirrored)), [(Offset(7), LeaderEpoch(i32::MAX)), (Offset(8), LeaderEpoch::NONE)]);
+        let reversed_since = MirroredRecords { epoch: LeaderEpoch(200_009), ..mirrored };
+        let unrelated = MirroredRecords { source: TopicId(uuid::Uuid::from_u128(2)), ..mirrored };
+        for other in [None, Some(reversed_since), Some(unrelated)] {
+            assert!(places(other).is_empty(), "{other:?}");
+        }
     }
 
     fn value_sizes(batch: &[u8]) -> Vec<Option<usize>> {

@@ -2,6 +2,7 @@
 //! to the group's coordinator, so the ACLs apply.
 
 use super::letter::Letter;
+use super::promoted::Successor;
 use anyhow::{bail, ensure};
 use bytes::Bytes;
 use highwater_client::consumer::ReceivedRecord;
@@ -13,7 +14,7 @@ use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::share_state::redrive::{self, unused_from};
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_proto::admin::Redrive;
-use highwater_proto::metadata::{RedriveProgress, RedriveRequest, RedriveStatus};
+use highwater_proto::metadata::{LetterRange, RedriveProgress, RedriveRequest, RedriveStatus};
 use highwater_wire::dead_letters::REDRIVE_TAG;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::*;
@@ -36,6 +37,7 @@ pub(crate) struct Status {
     pub last: Option<Redrive>,
     /// Has each partition that the group has begun.
     progress: BTreeMap<TopicPartition, RedriveProgress>,
+    revives_mirrored: bool,
 }
 
 /// What a job could do with a letter of its group.
@@ -54,11 +56,23 @@ impl Status {
     }
 
     /// `place` is the partition that holds the letter's `record`.
-    pub(crate) fn use_of(&self, letter: &Letter<'_>, record: &ReceivedRecord, place: TopicPartition) -> Use {
+    pub(crate) fn use_of(
+        &self,
+        letter: &Letter<'_>,
+        record: &ReceivedRecord,
+        place: TopicPartition,
+        successor: Option<Successor>,
+    ) -> Use {
         let topic = letter.source.topic_id.as_ref().and_then(|id| id.parse().ok()).filter(|_| record.is_true_letter);
         let source =
             topic.zip(letter.source.partition.try_into().ok()).map(|(id, n)| TopicPartition::new(TopicId(id), n));
+        let source = source.map(|named| successor.filter(|_| self.revives_mirrored).map_or(named, |it| it.partition));
+        // A range without an epoch is from below level 6, where jobs passed the letters of a former source.
+        let has_passed = |it: &LetterRange| {
+            it.epoch == 0 && it.partition == Some(key_of(place)) && (it.start..it.end).contains(&record.offset)
+        };
         match source.and_then(|source| self.progress.get_key_value(&source)) {
+            Some((_, progress)) if successor.is_some() && progress.used.iter().any(has_passed) => Use::Untrusted,
             Some((_, progress)) if record.offset < unused_from(progress, &Some(key_of(place)), record.offset).start => {
                 Use::Used
             }
@@ -86,14 +100,16 @@ impl Jobs {
             bail!("cannot describe group '{}': {}", self.group, code_name(code));
         }
         let tagged = response.groups.first().and_then(|group| group.unknown_tagged_fields.get(&REDRIVE_TAG));
-        let Some(RedriveStatus { partitions }) = tagged.map(|bytes| Message::decode(&bytes[..])).transpose()? else {
+        let Some(RedriveStatus { partitions, revives_mirrored }) =
+            tagged.map(|bytes| Message::decode(&bytes[..])).transpose()?
+        else {
             return Ok(None);
         };
         let last = redrive::summary(&partitions);
         let progress = partitions
             .into_iter()
             .filter_map(|it| Some((partition_of(&it.partition)?, it.progress.unwrap_or_default())));
-        Ok(Some(Status { last, progress: progress.collect() }))
+        Ok(Some(Status { last, progress: progress.collect(), revives_mirrored }))
     }
 
     /// Call it only after [`Jobs::status`] has found that the coordinator knows jobs.

@@ -28,7 +28,7 @@ impl fmt::Display for SourcePlace {
 
 pub(crate) struct Letter<'a> {
     pub source: SourcePlace,
-    leader_epoch: Option<i32>,
+    pub leader_epoch: Option<i32>,
     group: &'a str,
     record: &'a ReceivedRecord,
 }

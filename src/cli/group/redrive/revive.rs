@@ -5,7 +5,9 @@ use super::bookmark::Bookmark;
 use super::jobs::{Jobs, Status, Use};
 use super::letter::Letter;
 use super::originals::{LETTERS_FETCH_BYTES, fetch_patiently};
+use super::promoted::Promoted;
 use super::topics::TOPIC_DEADLINE;
+use crate::cluster_access::ClusterAccess;
 use crate::interrupt::Interrupt;
 use crate::json;
 use crate::output::{self, Format};
@@ -34,6 +36,7 @@ const POLL: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) struct Revive {
+    pub access: ClusterAccess,
     pub group: String,
     pub letters: Metadata,
     pub letters_id: TopicId,
@@ -98,7 +101,7 @@ impl Revive {
         let ends = start_offsets(&self.letters, &partitions, Start::Latest, TOPIC_DEADLINE).await?;
         let starts = start_offsets(&self.letters, &partitions, Start::Earliest, TOPIC_DEADLINE).await?;
         let (stored, mut progress) = (bookmark.positions(&partitions).await?, StepProgress::new(self.format));
-        let mut found = Found::default();
+        let (mut found, mut promoted) = (Found::default(), Promoted::new(&self.access));
         for (partition, start) in starts {
             let (place, passed) = (TopicPartition::new(self.letters_id, partition.try_into()?), stored.get(&partition));
             if passed.copied().unwrap_or(0) < start {
@@ -121,15 +124,15 @@ impl Revive {
                 ensure!(fetched.next > next, "the dead-letter topic ends at offset {next} now; it was changed");
                 next = fetched.next.min(end);
                 for record in fetched.records.iter().filter(|record| record.offset < end) {
-                    match Letter::of(record, &self.group).map(|letter| status.use_of(&letter, record, place)) {
-                        None => {}
-                        Some(Use::Used) => found.passed += 1,
-                        Some(Use::Revivable(_)) if found.count == self.records_max => {
+                    let Some(letter) = Letter::of(record, &self.group) else { continue };
+                    match status.use_of(&letter, record, place, promoted.successor(&letter).await?) {
+                        Use::Used => found.passed += 1,
+                        Use::Revivable(_) if found.count == self.records_max => {
                             (found.has_unread, next) = (true, record.offset);
                             break;
                         }
-                        Some(Use::Revivable(source)) => found.add(source, place, record.offset),
-                        Some(Use::Untrusted) => {
+                        Use::Revivable(source) => found.add(source, place, record.offset),
+                        Use::Untrusted => {
                             found.untrusted += 1;
                             first_left.get_or_insert(record.offset);
                         }

@@ -6,6 +6,7 @@
 use super::jobs::{Status, Use};
 use super::letter::{Letter, Original, SourcePlace};
 use super::originals::Originals;
+use super::promoted::{Promoted, Successor};
 use super::report::Report;
 use super::topics::{Denied, OpenTopic, Topics};
 use crate::output;
@@ -44,6 +45,7 @@ pub(crate) struct Sender {
     pub report: Report,
     rules: Rules,
     topics: Topics,
+    promoted: Promoted,
     sources: BTreeMap<(String, usize), Originals>,
     seen: HashSet<SourcePlace>,
 }
@@ -93,8 +95,8 @@ struct Output {
 }
 
 impl Sender {
-    pub(crate) fn new(topics: Topics, rules: Rules, report: Report) -> Sender {
-        Sender { report, rules, topics, sources: BTreeMap::new(), seen: HashSet::new() }
+    pub(crate) fn new(topics: Topics, promoted: Promoted, rules: Rules, report: Report) -> Sender {
+        Sender { report, rules, topics, promoted, sources: BTreeMap::new(), seen: HashSet::new() }
     }
 
     /// Sends the records of the first letters. Returns how many letters are done, and the failure of the next one. All
@@ -139,7 +141,8 @@ impl Sender {
             return Ok(true);
         };
         let place = TopicPartition::new(self.rules.letters_id, partition.try_into()?);
-        if self.rules.jobs.use_of(&letter, record, place) == Use::Used {
+        let successor = self.promoted.successor(&letter).await?;
+        if self.rules.jobs.use_of(&letter, record, place, successor) == Use::Used {
             self.report.revived += 1;
             return Ok(true);
         }
@@ -150,7 +153,8 @@ impl Sender {
         let dead_letter_topic = self.report.dead_letter_topic.clone();
         let name = || format!("letter {} of {dead_letter_topic}-{partition}, for {}", record.offset, letter.source);
         let mut is_offset_reused = false;
-        match self.choose(&letter, &mut is_offset_reused).await.with_context(|| format!("cannot send {}", name()))? {
+        let choice = self.choose(&letter, successor, &mut is_offset_reused).await;
+        match choice.with_context(|| format!("cannot send {}", name()))? {
             Choice::Missing => self.report.missing += 1,
             Choice::Refused(refusal) if self.rules.skips_refused => {
                 self.report.refused += 1;
@@ -183,8 +187,14 @@ impl Sender {
         Ok(true)
     }
 
-    async fn choose(&mut self, letter: &Letter<'_>, is_offset_reused: &mut bool) -> anyhow::Result<Choice> {
+    async fn choose(
+        &mut self,
+        letter: &Letter<'_>,
+        successor: Option<Successor>,
+        is_offset_reused: &mut bool,
+    ) -> anyhow::Result<Choice> {
         let SourcePlace { topic: name, topic_id, partition, offset } = &letter.source;
+        let is_recreated = |it: &OpenTopic| successor.is_none() && topic_id.as_ref().is_some_and(|id| *id != it.id);
         let is_trusted = self.rules.trusted.contains(name);
         let is_read = is_trusted || self.rules.read.contains(name);
         let source = match self.topics.open(name).await {
@@ -195,7 +205,7 @@ impl Sender {
             source => source?,
         };
         if let Some(source) = &source {
-            if !is_trusted && !letter.has_copy() && topic_id.as_ref().is_some_and(|id| *id != source.id) {
+            if !is_trusted && !letter.has_copy() && is_recreated(source) {
                 return Ok(Choice::Refused(Refusal::Recreated(name.clone())));
             }
             if !is_read {
@@ -210,6 +220,7 @@ impl Sender {
             self.sources.clear();
         }
         let original = match &source {
+            Some(_) if successor.is_some_and(|it| !it.has_record) => Original::Deleted,
             Some(source) => {
                 let originals = self.sources.entry((name.clone(), *partition));
                 match originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await? {
@@ -223,8 +234,7 @@ impl Sender {
             None => Original::Deleted,
         };
         // In any other topic, an offset without a record belongs to an aborted transaction.
-        let may_be_replaced =
-            source.as_ref().is_some_and(|it| it.is_compacted || topic_id.as_ref().is_some_and(|id| *id != it.id));
+        let may_be_replaced = source.as_ref().is_some_and(|it| it.is_compacted || is_recreated(it));
         let original = match original {
             Original::Withdrawn if may_be_replaced && letter.has_copy() => match self.rules.to {
                 Some(_) => Original::Deleted,

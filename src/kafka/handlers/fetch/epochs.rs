@@ -4,7 +4,6 @@ use crate::authorize::proof::Authorized;
 use crate::context::RequestContext;
 use crate::errors::{self, Code};
 use highwater_ids::*;
-use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_replica::error::PartitionError;
 use highwater_wire::mirror_origin::MirrorOrigin;
@@ -48,10 +47,7 @@ fn origin(image: &Image, id: TopicPartition) -> EpochEndOffset {
     let mut response = EpochEndOffset::default().with_partition(id.partition);
     if let Some((topic, partition)) = image.mirrors.topics.get(&id.topic).zip(image.mirrors.partition(id)) {
         let mirrored_end = partition.is_writable.then(|| partition.seal.map_or(Offset::ZERO, |seal| seal.end));
-        let intact_end = partition.seal.map_or(Some((LeaderEpoch::NONE, Offset::ZERO)), |seal| {
-            let end = image.intact_end(Position { partition: id, epoch: seal.leader_epoch, offset: seal.end })?;
-            Some((seal.source_epoch.max(topic.first_source_epoch()), end))
-        });
+        let intact_end = image.mirrored_records(id).map(|records| (records.epoch, records.end));
         MirrorOrigin { source_topic_id: topic.source_topic_id, mirrored_end, intact_end }.add_to(&mut response);
     }
     response

@@ -10,6 +10,7 @@ use crate::repeated::first_of_each;
 use highwater_group::share::requests::{ASSIGNOR, Heartbeat};
 use highwater_metadata::group_change::ShareMember;
 use highwater_metadata::image::Image;
+use highwater_metadata::levels::Feature;
 use highwater_proto::metadata::RedriveStatus;
 use highwater_wire::dead_letters::REDRIVE_TAG;
 use kafka_protocol::messages::share_group_describe_response as describe_response;
@@ -58,12 +59,14 @@ pub(crate) async fn describe(
     let _lease = context.services.groups.lease_response(bytes).await;
     let image = context.services.quorum.image();
     let operations = if request.include_authorized_operations { GROUP_OPERATIONS } else { NOT_ASKED };
+    let revives_mirrored = image.allows(Feature::JobPositions);
     let wants_redrive = request.unknown_tagged_fields.contains_key(&REDRIVE_TAG);
     let groups = first_of_each(request.group_ids, Clone::clone).into_iter().map(|group| {
         let outcome = context.services.groups.describe_share(&group);
         let status = wants_redrive.then(|| context.services.groups.redrive_status(&group).ok()).flatten();
         let mut described = describe_response::DescribedGroup::default().with_group_id(group);
-        let status = status.map(|partitions| (REDRIVE_TAG, RedriveStatus { partitions }.encode_to_vec().into()));
+        let status = status
+            .map(|partitions| (REDRIVE_TAG, RedriveStatus { partitions, revives_mirrored }.encode_to_vec().into()));
         described.unknown_tagged_fields.extend(status);
         match outcome {
             Err(error) => {
