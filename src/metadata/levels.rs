@@ -116,6 +116,8 @@ features! {
     6 Hold "the hold on deletions, and the offsets that a recovery adopts";
     6 StoredPurges "purges that hold under every leader";
     6 Resignations "eligible leaders with a full disk";
+    /// Release 0.5 would not know that such a batch stands for lost state.
+    6 BlankBatches "new replicas of internal topics that are damaged on all disks";
 }
 
 impl Feature {

@@ -13,6 +13,7 @@ use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::history::ForkReport;
 use highwater_metadata::intent::IntentError;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::key_of;
 use highwater_platform::{clock, simulated};
 use std::ops::Range;
@@ -153,7 +154,7 @@ impl Partition {
             if is_refused {
                 let leads = state.role.is_leader();
                 state.repair(self, actions, |repair| repair.go_on_alone(leads, others));
-                if leads && is_internal(&self.topic) {
+                if leads && is_internal(&self.topic) && image.allows(Feature::BlankBatches) {
                     state.repair(self, actions, |repair| repair.give_up_lost_state());
                 }
             } else if answer.is_ok() {
