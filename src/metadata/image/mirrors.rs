@@ -247,7 +247,7 @@ impl MirrorTopic {
     }
 
     /// Returns the source's leader epoch from which the floor was derived.
-    pub fn first_source_epoch(&self) -> LeaderEpoch {
+    pub(crate) fn first_source_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch_floor.0 - EPOCH_DISTANCE)
     }
 
