@@ -20,6 +20,7 @@ public class JobWorker {
             "group.id", "workers",
             "share.acknowledgement.mode", "explicit",
             "share.acquire.mode", "record_limit",
+            "max.poll.interval.ms", 86_400_000,
             "max.poll.records", 1);
         // Ctrl-C waits until the running job is acknowledged.
         var closed = new CompletableFuture<Void>();
