@@ -9,9 +9,9 @@ use serde::de::{self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqA
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Tracing ends after this many passes without a new line. The number is larger than the variants of one enum times
-/// those of an enum inside it.
-const PASSES_IN_VAIN: usize = 1_000;
+/// Tracing ends after this many passes without a new line. The number is larger than the product of the variants of
+/// three nested enums.
+const PASSES_IN_VAIN: usize = 5_000;
 
 /// Adds a line "name = fields in order" for `T`, for each type in it, and for each variant.
 pub fn trace<'de, T: Deserialize<'de>>(lines: &mut BTreeSet<String>) {
