@@ -35,6 +35,14 @@ pub(crate) fn add(
     extras.receipts = encode(&all[all.len().saturating_sub(RECEIPTS_MAX)..]);
 }
 
+/// Drops the receipts of the revived records that end at `ends`. A repeated letter would run their jobs once more.
+pub(crate) fn forget(extras: &mut ShareExtras, source: TopicPartition, mut ends: Vec<Offset>) {
+    ends.sort_unstable();
+    let mut all = decode(&extras.receipts);
+    all.retain(|it| it.source.partition != source || ends.binary_search(&it.source.offset).is_err());
+    extras.receipts = encode(&all);
+}
+
 pub(crate) fn decode(stored: &[Receipts]) -> Vec<Receipt> {
     let position = |partition, epoch, end| Position { partition, epoch: LeaderEpoch(epoch), offset: Offset(end) };
     let mut all = Vec::new();

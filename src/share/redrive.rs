@@ -191,7 +191,7 @@ impl Redriver {
             return Ok(());
         }
         share.update(|state| {
-            let mut letters = letters.iter().peekable();
+            let (mut letters, mut revived_ends) = (letters.iter().peekable(), Vec::new());
             while let Some(letter) = letters.peek().filter(|letter| !needs_copy(letter)) {
                 let revival = match original_of(letter) {
                     Original::Found(key, _) => Some(state.machine.revive(letter.offset, key, &state.rules)),
@@ -199,7 +199,10 @@ impl Redriver {
                 };
                 match revival {
                     None => progress.missing += 1,
-                    Some(Revival::Revived) => progress.revived += 1,
+                    Some(Revival::Revived) => {
+                        progress.revived += 1;
+                        revived_ends.push(letter.offset + 1);
+                    }
                     Some(Revival::Unfinished) => progress.unfinished += 1,
                     Some(obstacle) => {
                         outcome = if obstacle == Revival::Full { Err(StepError::Full) } else { Ok(false) };
@@ -210,6 +213,7 @@ impl Redriver {
             }
             mark_used(&mut progress.used, used_up_to(letters.next().map_or(end, |next| next.at)));
             progress.problem = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            receipts::forget(state.machine.change_extras(), share.source.id, revived_ends);
             state.machine.change_extras().redrive = Some(progress);
             state.wake_one();
         });
