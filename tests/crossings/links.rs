@@ -211,7 +211,7 @@ fn a_reversal_finds_a_fork_that_the_last_release_did_not_store() {
     east.cluster.stop(3);
     east.cluster.start_node(3);
     east.wait_for("highwater group reset-offsets reset --topic whole --to-offset 2 --execute");
-    let group: serde_json::Value = east.wait_for("highwater group describe reset --json").parse().unwrap();
+    let group: serde_json::Value = east.wait_for("highwater group describe reset -o json").parse().unwrap();
     assert_eq!(group["partitions"][0]["leader_epoch"], -1, "{group}");
 }
 
