@@ -12,6 +12,8 @@ use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
 use super::settings::{AWAKE_GROUP_BYTES, MEMBER_BYTES};
 use highwater_metadata::coordinator_memory::{Claim, CoordinatorMemory};
+use highwater_metadata::levels::Feature;
+use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -41,6 +43,14 @@ impl GroupRuntime {
             positions.admit(SMALL_BYTES, claim, &self.image())?;
         }
         partition.group_or_new(group, self.settings.rules, self.timers.now())
+    }
+
+    /// Tells whether the image takes a group that has only offsets. It must know the group to mark it after a loss.
+    pub(crate) fn may_store_standalone(&self, group: &str) -> bool {
+        self.image().allows(Feature::Forks)
+            && !group.is_empty()
+            && !group.starts_with(REDRIVE_GROUP_PREFIX)
+            && self.has_room(AWAKE_GROUP_BYTES, Claim::Unused)
     }
 
     /// Admits a request whose ids and subscription have `bytes`. Only a request that `joins` can add a member.

@@ -67,7 +67,7 @@ pub(crate) struct GroupState {
     account: GroupAccount,
     /// When the group last had a member or a commit, or was loaded, by the wall clock.
     pub used_ms: i64,
-    /// The group has had a member since it was loaded.
+    /// The group has had a member or a commit since it was loaded.
     pub is_resumed: bool,
     /// The deadline under which the timers hold this group.
     pub scheduled: Option<Millis>,

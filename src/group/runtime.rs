@@ -170,6 +170,11 @@ impl GroupRuntime {
         self.admit_partitions(&mut state.machine, claim);
         let (value, mut effects) = act(&mut state, now);
         effects.extend(state.machine.downgrade(now));
+        if !state.offsets.is_empty()
+            && let Machine::Classic(group) = &mut state.machine
+        {
+            effects.extend(group.store_standalone(|| self.may_store_standalone(&handle.group)));
+        }
         let follow_up = state.perform(effects);
         let is_removed = follow_up.is_long_empty && self.has_nothing_to_keep(partition, &handle.group, &state);
         if is_removed {

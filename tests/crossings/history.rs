@@ -184,6 +184,10 @@ fn assert_no_job_is_skipped(cluster: &Cluster) {
     assert_eq!(work(cluster, 100, "accept"), Vec::from_iter((101..=200).map(|value: i32| value.to_string())));
     assert_eq!(next_value(&member(cluster, "readers", "latest")), "101");
     assert_eq!(committed(cluster, "new"), Offset::Invalid);
+    wait_until_no_group_is_named(cluster);
+}
+
+fn wait_until_no_group_is_named(cluster: &Cluster) {
     wait_for("the doctor's note ends", DEADLINE, || {
         let report = try_run(cluster, "highwater doctor -o json").stdout();
         (report.contains("findings") && !report.contains("lost their progress")).then_some(())
@@ -225,6 +229,22 @@ fn progress_that_an_unclean_election_has_lost_is_no_fresh_start() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_group_without_members_that_has_lost_its_offsets_is_not_taken_for_a_new_one() {
+    let cluster = start("history-standalone", "1");
+    committed(&cluster, "any");
+    place(&cluster, OFFSETS, "2,3");
+    lose(&cluster, OFFSETS, || {
+        commit(&consumer(&cluster, "assigned", "latest"), 2);
+        run(&cluster, "seq 6 10 | highwater produce jobs");
+    });
+    assert_eq!(["assigned", "new"].map(|group| committed(&cluster, group)), [Offset::Offset(0), Offset::Invalid]);
+    wait_for_finding(&cluster, "may have lost their progress: 'assigned'");
+    commit(&consumer(&cluster, "assigned", "latest"), 10);
+    wait_until_no_group_is_named(&cluster);
+}
+
+#[test]
 fn progress_that_is_damaged_on_all_replicas_is_no_fresh_start() {
     let cluster = Cluster::start("history-damage", 1, &SETTINGS);
     cluster.create_topic("jobs", 1, 1, &[]);
@@ -241,8 +261,9 @@ fn progress_that_is_damaged_on_all_replicas_is_no_fresh_start() {
     }
     fs::write(segment, bytes).unwrap();
     cluster.start_node(1);
-    assert_no_job_is_skipped(&cluster);
     assert_eq!(committed(&cluster, "intact"), Offset::Offset(7));
+    commit(&consumer(&cluster, "intact", "latest"), 8);
+    assert_no_job_is_skipped(&cluster);
 }
 
 #[test]

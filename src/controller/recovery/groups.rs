@@ -89,7 +89,7 @@ pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Optio
         if !groups.is_empty() {
             warnings.push(format!(
                 "The progress of these groups {outcome}: {}. Check them with `highwater group describe` before their \
-                 consumers start. Groups that never had a member cannot be named.",
+                 consumers start. Below feature level 6, groups that never had a member cannot be named.",
                 first_listed(groups, NAMED_MAX)
             ));
         }

@@ -1,6 +1,6 @@
 //! Commits the group's state through Raft, and handles the outcome.
 
-use super::group::{CommitKind, Committing, Group};
+use super::group::{CommitKind, Committing, Group, Phase};
 use crate::effect::{Attempt, Effect};
 use crate::error::GroupError;
 use crate::settings::COMMIT_RETRY_MS;
@@ -39,6 +39,15 @@ impl Group {
         self.committing = Some(Committing { attempt, kind });
         self.is_stored = true;
         self.effects.push(Effect::Commit { attempt, write });
+    }
+
+    /// Stores a group that has never had a member, if it `is_wanted` in the image.
+    pub(crate) fn store_standalone(&mut self, is_wanted: impl FnOnce() -> bool) -> Vec<Effect> {
+        if self.is_stored || self.phase != Phase::Empty || !is_wanted() {
+            return Vec::new();
+        }
+        self.commit(CommitKind::Emptied);
+        self.take_effects()
     }
 
     pub(super) fn header(&self) -> GroupHeader {

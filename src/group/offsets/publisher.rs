@@ -81,6 +81,8 @@ impl GroupRuntime {
         let values = match image.groups.groups.get(group).filter(|_| exists) {
             // The last part of the write makes the group due again.
             Some(stored) if !stored.header.is_whole() => return Ok(false),
+            // Kafka writes no record for a group that has never had a member.
+            Some(stored) if stored.header.protocol_type().is_empty() => Default::default(),
             stored => stored.map(|stored| group_record::encode_values(stored, &image)).unwrap_or_default(),
         };
         let published = partition.published.lock().get(group).copied();

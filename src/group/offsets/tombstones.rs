@@ -104,6 +104,7 @@ impl GroupRuntime {
         commits: &mut [OffsetRecord],
     ) -> Vec<OffsetRecord> {
         let (image, has_lost_progress) = (self.image(), self.has_lost_progress(partition, group));
+        state.is_resumed |= !commits.is_empty();
         state.offsets.stamp(commits, CommitSender { is_member, has_lost_progress }, &image);
         let mut records = Vec::new();
         let names: BTreeSet<_> = commits.iter().map(|record| (&record.key.topic, &record.key.group)).collect();

@@ -73,7 +73,8 @@ impl Coordinator {
         let handle = self.runtime.group_or_new(&partition, group, &self.runtime.memory.share_states)?;
         {
             let (mut state, image) = (handle.lock(), self.runtime.image());
-            if state.machine.is_unused() && state.offsets.is_empty() && !image.groups.groups.contains_key(group) {
+            let has_type = image.groups.groups.get(group).is_some_and(|it| !it.header.protocol_type().is_empty());
+            if state.machine.is_unused() && state.offsets.is_empty() && !has_type {
                 state.machine = Machine::Share(Box::new(Group::new(group, rules, &image)));
                 partition.note_share_group(&handle);
             }
