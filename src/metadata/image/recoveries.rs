@@ -71,7 +71,7 @@ impl Image {
 }
 
 /// Whether the partition has all records that were acknowledged while the surviving metadata was current.
-pub(super) fn is_complete(partition: &RecoveredPartition) -> bool {
+fn is_complete(partition: &RecoveredPartition) -> bool {
     matches!(partition.verdict(), Verdict::Complete | Verdict::CompleteUntilLastContact)
 }
 

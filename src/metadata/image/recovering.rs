@@ -4,7 +4,6 @@
 
 use super::groups::Group;
 use super::mirrors::MirrorPartition;
-use super::recoveries::is_complete;
 use super::root::Image;
 use super::topics::{Partition, Topic};
 use crate::command::Command;
@@ -13,6 +12,7 @@ use crate::levels::{LEVEL_FEATURE, Level};
 use crate::schemas::state::id_after_loss;
 use highwater_ids::*;
 use highwater_proto::metadata::Recovery;
+use highwater_proto::metadata::recovered_partition::Verdict;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -96,7 +96,8 @@ impl Image {
                 let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(EPOCH_JUMP));
                 let (partition, judged) = (TopicPartition::new(id, number), judged.next());
                 self.note_fork(partition, leader_epoch, judged.as_deref().map(|judged| Offset(judged.end)));
-                if !judged.as_deref().is_some_and(is_complete) {
+                // A group may have made its first commit in a partition after the last contact.
+                if judged.as_deref().is_none_or(|judged| judged.verdict() != Verdict::Complete) {
                     self.note_lost_progress(partition);
                 }
                 let chosen = judged.and_then(|judged| {

@@ -6,6 +6,8 @@ use crate::settings::Settings;
 use highwater_ids::LeaderEpoch;
 use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_platform::clock;
+use highwater_proto::metadata::recovered_partition::Verdict;
+use highwater_proto::metadata::{RecoveredPartition, RecoveredTopic, Recovery};
 
 #[tokio::test]
 async fn offsets_are_visible_once_replicated() {
@@ -165,4 +167,21 @@ async fn the_same_damage_marks_no_later_group() {
         stage.groups.has_lost_progress(&group)
     };
     assert_eq!([1, 2].map(is_marked_by), [false, true]);
+}
+
+#[tokio::test]
+async fn a_recovery_marks_a_group_without_members_unless_its_offsets_are_certainly_complete() {
+    let stage = Stage::new().await;
+    stage.commit("", -1, 7).await.expect("committed");
+    stage.cluster.edit(|image| image.features.extend([(LEVEL_FEATURE.to_string(), 6_i16)]));
+    stage.lead(LeaderEpoch(6)).await;
+    until(|| stage.cluster.stored("g").is_some()).await;
+    let is_marked = |verdict: Verdict| {
+        let mut image = (*stage.groups.runtime.image()).clone();
+        let partitions = vec![RecoveredPartition { verdict: verdict.into(), ..Default::default() }];
+        let topics = [(place().topic.to_string(), RecoveredTopic { partitions, ..Default::default() })].into();
+        image.recover(Recovery { topics, ..Default::default() }, &Default::default());
+        image.history.lost_progress.contains_key("g")
+    };
+    assert_eq!([Verdict::Complete, Verdict::CompleteUntilLastContact].map(is_marked), [false, true]);
 }
