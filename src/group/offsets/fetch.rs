@@ -8,6 +8,7 @@ use crate::log_ends::Question;
 use crate::timers::Millis;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,12 +68,16 @@ impl Coordinator {
         }
         let (image, wanted) = (self.runtime.image(), BTreeSet::from_iter(wanted()));
         let ends = self.log_ends(wanted.iter().copied().map(Question::of).collect()).await;
-        // A partition that has lost all replicas begins again at 0. It must not hold up the consumer's other ones.
-        let is_lost = |id: TopicPartition| {
-            !image.tiers.partitions.contains_key(&id)
-                && image.partition(id).is_some_and(|it| it.isr.is_empty() && it.elr.is_empty())
+        // An offline partition does not hold up the consumer's other ones if the image tells where it will begin.
+        let offline_start = |id: TopicPartition| {
+            let offline = image.partition(id).filter(|it| it.leader.is_none())?;
+            let is_lost = offline.isr.is_empty() && offline.elr.is_empty();
+            match image.tiers.partitions.get(&id) {
+                Some(tiered) => (is_lost || tiered.stored.is_some()).then_some(tiered.start),
+                None => is_lost.then_some(Offset::ZERO),
+            }
         };
-        let start = |id| ends.get(&id).map(|ends| ends.log_start).or(is_lost(id).then_some(Offset::ZERO));
+        let start = |id| ends.get(&id).map(|ends| ends.log_start).or_else(|| offline_start(id));
         Ok(wanted.into_iter().map(|id| (id, start(id))).collect())
     }
 
@@ -102,14 +107,20 @@ impl Coordinator {
         let fetch = |topic: &str, partition: i32| {
             let Some(offsets) = offsets else { return Ok(None) };
             let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, partition));
-            let is_overdue = || has_others && id.is_some_and(|id| self.runtime.open_fork_age(id) >= FORK_WAIT_MS);
+            let stored = offsets.get_current(&image, topic, partition);
+            let may_pass = |id| {
+                // Only tools ask for all offsets.
+                let is_safe = wanted.is_none()
+                    || (require_stable && stored.as_ref().is_some_and(|stored| reveals_fork(stored, id, &image)));
+                has_others && is_safe && self.runtime.open_fork_age(id) >= FORK_WAIT_MS
+            };
             if (require_stable && offsets.is_pending(topic, partition))
-                || (offsets.awaits_fork(&image, topic, partition) && !is_overdue())
+                || (offsets.awaits_fork(&image, topic, partition) && !id.is_some_and(may_pass))
             {
                 return Err(GroupError::UnstableOffset);
             }
             let fallback = id.and_then(|id| fallbacks.get(&id));
-            match (offsets.get_current(&image, topic, partition), fallback) {
+            match (stored, fallback) {
                 (None, Some(None)) => Err(GroupError::UnstableOffset),
                 (stored, Some(Some(start))) if stored.as_ref().is_none_or(|stored| stored.offset < start.0) => {
                     Ok(Some(Committed { offset: start.0, leader_epoch: -1, ..stored.unwrap_or_default() }))
@@ -143,4 +154,11 @@ impl Coordinator {
         }
         Ok(fetched)
     }
+}
+
+/// Tells whether a consumer finds the open forks itself, when it checks this offset's epoch at the leader (KIP-320).
+fn reveals_fork(stored: &Committed, id: TopicPartition, image: &Image) -> bool {
+    let own_epoch_min = image.mirrors.topics.get(&id.topic).map_or(0, |mirror| mirror.epoch_floor.0);
+    let is_before_forks = image.forks(id).iter().all(|it| it.offset.is_some() || stored.leader_epoch < it.epoch.0);
+    stored.leader_epoch >= own_epoch_min && is_before_forks
 }

@@ -134,8 +134,13 @@ async fn expired_offsets_are_deleted_and_then_the_group() {
 }
 
 #[tokio::test]
-async fn a_fork_that_stays_open_does_not_hold_up_other_partitions_for_long() {
+async fn only_tools_and_consumers_that_check_epochs_pass_a_fork_that_stays_open() {
     let stage = Stage::new().await;
+    stage.cluster.grow("t");
+    let mut with_epoch = commit("", -1, 7);
+    with_epoch.offsets[0].partition = 1;
+    with_epoch.offsets[0].committed.leader_epoch = 5;
+    stage.groups.commit_offsets(with_epoch).await.expect("committed");
     stage.commit("", -1, 7).await.expect("committed");
     stage.cluster.edit(|image| {
         image.features.insert(LEVEL_FEATURE.into(), 6);
@@ -149,7 +154,9 @@ async fn a_fork_that_stays_open_does_not_hold_up_other_partitions_for_long() {
         [Some(&wanted[..]), None].map(|wanted| stage.groups.fetch_offsets("g", wanted, false).err())
     };
     assert_eq!(errors_at(0), [Some(GroupError::Loading), Some(GroupError::Loading)]);
-    assert_eq!(errors_at(30_000), [None, None]);
+    assert_eq!(errors_at(30_000), [Some(GroupError::Loading), None]);
+    let stable = stage.groups.fetch_offsets("g", Some(&wanted), true).expect("led");
+    assert_eq!(Vec::from_iter(stable[0].1.iter().map(|(_, outcome)| outcome.is_ok())), [false, true]);
     assert_eq!(stage.fetched(true), Err(GroupError::UnstableOffset));
 }
 
