@@ -262,8 +262,9 @@ pub(super) fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
 }
 
 /// Returns the state epoch of an operator's reset in a mirror topic, by which the link knows to leave the start alone.
-/// No leader gets a negative epoch, and each reversal raises the floor.
+/// No leader gets a negative epoch, and only a reversal changes the mirror's date.
 pub(super) fn epoch_of_mirror_reset(image: &Image, topic: TopicId) -> Option<i32> {
     let mirror = image.mirrors.topics.get(&topic).filter(|mirror| !mirror.is_promoted())?;
-    image.allows(Feature::MirrorRejoin).then_some(-mirror.epoch_floor.0)
+    let low_bits = i32::try_from(mirror.since_ms & i64::from(i32::MAX)).ok()?;
+    image.allows(Feature::MirrorRejoin).then_some(-1 - low_bits)
 }

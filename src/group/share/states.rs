@@ -176,8 +176,10 @@ impl ShareStates {
             let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
             let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));
             // Below level 6 only the leader can see the shortened log, until new records take the finished offsets.
-            let may_be_cut =
-                is_read(state) && image.forks(*id).last().is_some_and(|fork| fork.epoch > state.leader_epoch);
+            // A read would replace the negative epoch that marks a reset in a mirror topic, which needs level 6.
+            let may_be_cut = is_read(state)
+                && state.state_epoch >= 0
+                && image.forks(*id).last().is_some_and(|fork| fork.epoch > state.leader_epoch);
             // Stored locks run only from the load on, and only a leader reports deferred and blocked records.
             let has_new_leader = image.partition(*id).is_some_and(|it| it.leader_epoch > state.leader_epoch);
             let has_timers = has_new_leader && state.runs.iter().any(|run| run.time_ms != 0);

@@ -8,6 +8,8 @@ use crate::share::requests::{Heartbeat, StateWrite};
 use crate::share::states::PartitionState;
 use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_metadata::image::mirrors::{MirrorState, MirrorTopic};
+use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_metadata::share_state::patch::Patch;
 use highwater_metadata::share_state::{NO_START, RUNS_MAX, RunState, StoredRun};
 use highwater_platform::clock;
@@ -216,4 +218,32 @@ async fn a_checkpoint_brings_a_share_group_back_at_its_start_offsets() {
     restored.beat(JOIN).await.unwrap();
     assert_eq!(restored.read(0, 0).await.unwrap().start, Offset(4));
     assert_eq!(restored.read(1, 0).await.unwrap().start, Offset(0), "an added partition that nobody had read");
+}
+
+#[tokio::test]
+async fn a_reset_in_a_mirror_topic_outlasts_a_raised_floor_but_no_reversal() {
+    let world = World::new().await;
+    let mirror = |floor, since_ms| {
+        let topic = MirrorTopic {
+            link: Some("l".into()),
+            source_topic_id: TOPIC,
+            state: MirrorState::Mirroring,
+            epoch_floor: LeaderEpoch(floor),
+            needs_new_copy: false,
+            since_ms,
+            revision: 1,
+            partitions: Default::default(),
+        };
+        world.stage.cluster.edit(|image| {
+            image.features.insert(LEVEL_FEATURE.into(), 6);
+            image.mirrors.topics.insert(TOPIC, topic.into());
+        });
+    };
+    mirror(100_000, 1);
+    world.groups.reset_share_offsets("reset", vec![(id(0), Offset(2))]).await.expect("reset");
+    for (floor, since_ms, is_copied) in [(200_000, 1, false), (300_000, 2, true)] {
+        mirror(floor, since_ms);
+        let copy = world.groups.store_mirrored_starts("reset", vec![(id(0), Offset(8))], since_ms, false);
+        assert_eq!(copy.await, Ok(is_copied));
+    }
 }
