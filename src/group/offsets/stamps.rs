@@ -72,7 +72,9 @@ impl Offsets {
             |epoch, offset| image.continuity(Position { epoch, offset: Offset(offset), ..present }) != Continuity::Same;
         let given = Some(LeaderEpoch(commit.leader_epoch)).filter(|epoch| epoch.0 >= 0);
         let Some(before) = self.current(image, topic, present.partition.partition) else {
-            return given.filter(|given| sender.has_lost_progress && is_gone(*given, commit.offset));
+            // Some clients always send epoch 0, and their new groups must not go back to an old fork.
+            let is_real = |given: &LeaderEpoch| sender.has_lost_progress || (sender.is_member && given.0 > 0);
+            return given.filter(|given| is_real(given) && is_gone(*given, commit.offset));
         };
         let is_repeated = (commit.offset, commit.leader_epoch) == (before.offset, before.leader_epoch);
         let since_ms = self.held_since_ms.get(&present.partition);
@@ -87,8 +89,10 @@ impl Offsets {
             None => {
                 let told = forks.iter().filter(|fork| before.epoch < fork.epoch && fork.epoch <= before.fetched_epoch);
                 let reached = told.filter_map(|fork| fork.offset).fold(Offset(before.offset), Offset::min).0;
+                // An idle consumer that assigns its own partitions repeats its last commit.
+                let is_consumer = sender.is_member || is_repeated;
                 Some(before.fetched_epoch)
-                    .filter(|epoch| sender.is_member && commit.offset >= reached && is_gone(*epoch, reached))
+                    .filter(|epoch| is_consumer && commit.offset >= reached && is_gone(*epoch, reached))
             }
         }
     }
@@ -173,6 +177,16 @@ mod tests {
         group.offsets.note_fetched(&group.image, "t", 0);
         assert_eq!(group.commit(110, -1, true), 110);
         assert_eq!(Forked::after(100).commit(120, -1, false), 120);
+    }
+
+    #[test]
+    fn a_repeated_commit_without_a_member_is_held_and_so_is_the_first_one_of_a_member() {
+        let mut group = Forked::after(100);
+        let without_epoch = Committed { offset: 100, leader_epoch: -1, ..Committed::default() };
+        group.offsets.apply(Offset(0), &"t".into(), 0, Some(without_epoch));
+        assert_eq!(group.commit(100, -1, false), 50);
+        let first = |epoch| Forked { offsets: Offsets::default(), ..Forked::after(0) }.commit(100, epoch, true);
+        assert_eq!([1, 0, NEW_EPOCH].map(first), [50, 100, 100]);
     }
 
     #[test]

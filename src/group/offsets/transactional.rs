@@ -71,9 +71,10 @@ impl Coordinator {
     ) -> Result<PendingAppend, GroupError> {
         self.runtime.admit_offsets(&state.offsets, &records, true)?;
         state.used_ms = clock::wall_ms();
+        // No operator resets offsets in a transaction.
+        let is_consumer = true;
         // These tombstones are no part of the transaction, because an abort must not bring the old offsets back.
-        let tombstones =
-            self.runtime.prepare_commits(partition, state, &commit.group, commit.names_member(), &mut records);
+        let tombstones = self.runtime.prepare_commits(partition, state, &commit.group, is_consumer, &mut records);
         let _replicated_before_the_commits = self.runtime.write_offsets(partition, handle, state, tombstones)?;
         let group = handle.group.as_str().into();
         let mut open = partition.transactions.lock();
