@@ -29,6 +29,12 @@ impl Damage {
         self.from == self.to
     }
 
+    /// A log remembers only the damage with the lowest rank. A cut comes first, because nothing else tells of it. A read
+    /// or the scrub finds other damage again.
+    pub(crate) fn rank(&self) -> (bool, Offset) {
+        (!self.is_cut(), self.from)
+    }
+
     /// Whether the damage is a bad sector. A disk may take seconds to fail each read of it.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.reason.starts_with(UNREADABLE)
@@ -66,9 +72,9 @@ impl Damage {
     }
 
     /// Notes that a log which is not open may have lost its newest records. The opening moves the note's offsets down
-    /// to the log's end. An earlier note stays, because it has the replica reported too.
+    /// to the log's end. The note of an earlier cut stays.
     pub(super) fn note_lost_end(folder: &Path, cause: &str) -> io::Result<()> {
-        if Damage::load(folder)?.is_some() {
+        if Damage::load(folder)?.is_some_and(|noted| noted.is_cut()) {
             return Ok(());
         }
         let (end, reason) = (Offset(i64::MAX), format!("the newest records may be lost, because {cause}"));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 ///
 /// Invariant: the note of repaired damage stays until the repair is durable.
 pub(super) struct Integrity {
-    /// The known damage with the lowest offset.
+    /// The known damage with the lowest rank.
     damage: Option<Damage>,
     /// The files that were patched since the last flush. They stay open, so that a failed write-back is sure to be
     /// reported. Bound: the segments damaged between two flushes.
@@ -52,10 +52,10 @@ impl Integrity {
         self.damage.is_none() && self.patched.is_empty()
     }
 
-    /// Remembers damage and returns it, unless damage at a lower or the same offset is known.
+    /// Remembers damage and returns it, unless damage of a lower or the same rank is known.
     pub(crate) fn note(&mut self, damage: Damage) -> Option<&Damage> {
         assert!(damage.from <= damage.to, "damage does not end before it begins");
-        if self.damage.as_ref().is_some_and(|known| known.from <= damage.from) {
+        if self.damage.as_ref().is_some_and(|known| known.rank() <= damage.rank()) {
             return None;
         }
         Some(self.damage.insert(damage))

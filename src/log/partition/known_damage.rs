@@ -23,7 +23,7 @@ impl PartitionLog {
         self.integrity.damage()
     }
 
-    /// Remembers damage, over a restart too. Of two damaged places, the one at the lower offset counts.
+    /// Remembers damage, over a restart too. Of two damaged places, a cut counts, or else the lower one.
     pub fn note_damage(&mut self, damage: Damage) {
         let Some(damage) = self.integrity.note(damage) else { return };
         match damage.store(&self.folder) {

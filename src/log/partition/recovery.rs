@@ -97,7 +97,7 @@ pub(crate) fn open(
         }
         other => other?,
     };
-    // The recovery may have noted a failed write-back.
-    let noted = if noted.is_some() { noted } else { Damage::load(folder)? };
+    // The recovery may have noted a cut or a failed write-back.
+    let noted = noted.into_iter().chain(Damage::load(folder)?).min_by_key(Damage::rank);
     recovery.with_notes(opened, noted)
 }

@@ -107,8 +107,10 @@ impl Partition {
         self.update(|state, actions| {
             let Some(log) = state.log.as_mut() else { return };
             let end = log.log_end();
-            state.integrity.has_lost_end = end < known;
-            if end < known && log.damage().is_none() {
+            let cut = log.damage().filter(|damage| damage.is_cut()).map(|damage| damage.from);
+            // The stored high watermark is some seconds old, so records above it may be acknowledged too.
+            state.integrity.has_lost_end = end < known || cut == Some(end);
+            if end < known && cut.is_none() {
                 simulated::reached("log ends below its high watermark");
                 let reason = format!("the log ends at {end}, below the high watermark {known} known before the stop");
                 log.note_damage(Damage { from: end, to: end, reason });

@@ -10,8 +10,7 @@ use highwater_platform::disk;
 
 impl Recovery<'_> {
     /// Brings the notes beside the log in line with the log that was found: its compaction, and the damage that an
-    /// earlier run noted, as far as it is still there. If this recovery had to cut damage off, too, the one at the
-    /// lower offset counts.
+    /// earlier run noted, as far as it is still there.
     pub(super) fn with_notes(&self, mut opened: Opened, noted: Option<Damage>) -> Result<Opened, ReadError> {
         let end = opened.log_end;
         opened.compaction = self.compaction.within(end);
@@ -23,10 +22,7 @@ impl Recovery<'_> {
             Some(damage) if !damage.is_cut() => self.remaining_damage(&opened, damage)?,
             other => other,
         };
-        opened.damage = match (opened.damage, noted) {
-            (Some(cut), Some(noted)) if noted.from < cut.from => Some(noted),
-            (cut, noted) => cut.or(noted),
-        };
+        opened.damage = opened.damage.into_iter().chain(noted).min_by_key(Damage::rank);
         Ok(opened)
     }
 
@@ -38,6 +34,10 @@ impl Recovery<'_> {
         for segment in segments[first..].iter().take_while(|s| s.base < noted.to && s.size() > 0) {
             // The bytes may have been filled in and not been synced.
             self.agree_with_disk(&*segment.log.get()?)?;
+        }
+        // Those syncs may have met a failed write-back.
+        if let Some(lost) = Damage::load(self.folder)?.filter(Damage::is_cut) {
+            return Ok(Some(Damage { from: *log_end, to: *log_end, ..lost }));
         }
         let gaps_end = opened.compaction.gaps_end;
         let view = View { segments: segments.clone(), log_start: *log_start, gaps_end, epochs: epochs.clone() };

@@ -48,6 +48,11 @@ fn spoil(path: &Path, position: u64) {
     file.write_at(&[file.read_vec_at(1, position).unwrap()[0] ^ 12], position).unwrap();
 }
 
+/// Spoils the magic of the batch at `position`, and the CRC that could confirm a repair.
+fn lose_header(path: &Path, position: u64) {
+    (16..18).for_each(|byte| spoil(path, position + byte));
+}
+
 /// Makes a whole pass in small steps.
 fn pass(log: &PartitionLog, step: u64) -> Option<Damage> {
     let (reader, mut cursor, mut bytes) = (log.reader(), ScrubCursor::default(), 0);
@@ -537,6 +542,10 @@ fn kept_damage_does_not_hide_a_later_cut() {
     let (path, size) = (log.active().log.path(), log.active().size());
     drop(log);
     spoil(&path, 70);
-    spoil(&path, size / 2 + 16);
-    assert_eq!(open(&folder, config()).damage().map(|it| it.from..it.to), Some(Offset(2)..Offset(2)));
+    let found = || open(&folder, config()).damage().map(|it| it.from..it.to);
+    assert_eq!(found(), Some(Offset(0)..Offset(1)));
+    lose_header(&path, size / 2);
+    for opening in ["first", "second"] {
+        assert_eq!(found(), Some(Offset(2)..Offset(2)), "{opening} opening");
+    }
 }

@@ -135,3 +135,17 @@ async fn damaged_records_that_the_leader_deleted_need_no_repair() {
         assert_eq!((two.end(), two.node.gauges.damaged()), (3, 0), "records below {deleted} are deleted");
     }
 }
+
+#[test]
+fn a_lost_end_is_a_fork_above_the_stored_high_watermark_and_beside_other_damage() {
+    for (from, known) in [(1, 0), (0, 2)] {
+        let one = Replica::new(1, Durability::PageCache);
+        one.show(&image(1, &[1], 0, 0, None));
+        one.partition.append(&batch(&["a"]), 1).unwrap();
+        let found = Damage { from: Offset(from), to: Offset(1), reason: "a recovery found it".to_string() };
+        one.partition.state.lock().log.as_mut().unwrap().note_damage(found);
+        one.partition.note_damage_at_opening(Offset(known));
+        assert_eq!(one.partition.fork_of_lost_end(LeaderEpoch(1)).map(|fork| fork.end), Some(1));
+        assert_eq!(one.partition.with_log(|log| log.damage().is_some_and(Damage::is_cut)), Some(true));
+    }
+}

@@ -27,7 +27,7 @@ pub(crate) struct Integrity {
     awaited: Option<Vec<BrokerId>>,
     /// The followers whose fetches have shown that they lack the damaged records too.
     lacking: Vec<BrokerId>,
-    /// The log has ended below its stored high watermark at this start, and no report has had a response since.
+    /// This start has found that the log may lack acknowledged records, and no report has had a response since.
     pub has_lost_end: bool,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
     holds_ready: Option<ReadyHold>,
