@@ -28,6 +28,23 @@ fn is_syncfs_reliable(file_system: u32, kernel_release: &str) -> bool {
     [EXT4, XFS, BTRFS, TMPFS].contains(&file_system) && numbers.next().zip(numbers.next()) >= Some((5, 17))
 }
 
+/// Whether the file system of `path` is known to store changes of names in their order.
+pub fn orders_names(path: &Path) -> bool {
+    if_simulated!(|_| true);
+    match type_of(path) {
+        Some(EXT4) => fs::metadata(path).is_ok_and(|it| has_journal(Path::new("/sys"), it.dev() as rustix::fs::Dev)),
+        other => matches!(other, Some(XFS | BTRFS | TMPFS)),
+    }
+}
+
+/// Whether sysfs names a thread for the journal of the ext4 on `device`. In a container, that thread has the id 0.
+fn has_journal(sysfs: &Path, device: rustix::fs::Dev) -> bool {
+    let link = sysfs.join(format!("dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
+    let Ok(target) = fs::read_link(link) else { return false };
+    let task = sysfs.join("fs/ext4").join(target.file_name().unwrap_or_default()).join("journal_task");
+    fs::read_to_string(task).is_ok_and(|id| id.trim().parse::<u32>().is_ok())
+}
+
 /// Names the file system of `path`, if it is one whose behaviour is known.
 pub fn kind(path: &Path) -> Option<&'static str> {
     let names = [
@@ -80,6 +97,19 @@ mod tests {
         assert!(is_syncfs_reliable(EXT4, "5.17.0") && is_syncfs_reliable(XFS, "6.1.0-18-amd64"));
         assert!(["5.16.20", "5.8-rc1", "4.19.0", "unknown"].iter().all(|kernel| !is_syncfs_reliable(EXT4, kernel)));
         assert!([FUSE, NFS, OVERLAY].iter().all(|other| !is_syncfs_reliable(*other, "6.12.0")));
+    }
+
+    #[test]
+    fn ext4_has_a_journal_only_if_the_kernel_says_so() {
+        let (root, device) = (tempfile::tempdir().unwrap(), rustix::fs::makedev(8, 1));
+        let sysfs = root.path();
+        assert!(!has_journal(sysfs, device));
+        ["dev/block", "fs/ext4/sda1"].iter().for_each(|path| fs::create_dir_all(sysfs.join(path)).unwrap());
+        std::os::unix::fs::symlink("../../devices/sda/sda1", sysfs.join("dev/block/8:1")).unwrap();
+        for (task, expected) in [("<none>\n", false), ("312\n", true), ("0\n", true)] {
+            fs::write(sysfs.join("fs/ext4/sda1/journal_task"), task).unwrap();
+            assert_eq!(has_journal(sysfs, device), expected, "{task}");
+        }
     }
 
     #[test]

@@ -34,7 +34,7 @@ impl SharedSync {
         Ok(SharedSync {
             folder: File::open_to_read(folder)?,
             is_honoured,
-            orders_names: matches!(disk::file_system::kind(folder), Some("ext4" | "XFS" | "btrfs" | "tmpfs")),
+            orders_names: disk::file_system::orders_names(folder),
             untouched: Mutex::default(),
             first: OnceLock::new(),
         })
