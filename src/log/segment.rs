@@ -29,6 +29,7 @@ pub(crate) mod batch_check;
 pub(crate) mod content;
 pub(crate) mod flipped_bit;
 pub(crate) mod offset_index;
+pub(crate) mod rebuild;
 pub(crate) mod reindex;
 pub(crate) mod salvage;
 pub(crate) mod scan;

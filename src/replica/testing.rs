@@ -40,6 +40,10 @@ pub(super) fn id() -> TopicPartition {
 
 /// Flips two bits on the disk, in the records or the header of the batch that holds `offset`. One could be corrected.
 pub(super) fn flip(partition: &Partition, offset: i64, header: bool) {
+    if header {
+        // With its CRC, a recovery could rebuild the header.
+        flip_at(partition, offset, 3, |_| 17);
+    }
     flip_at(partition, offset, 3, |size| if header { 16 } else { size - 3 });
 }
 

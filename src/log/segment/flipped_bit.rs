@@ -82,7 +82,7 @@ fn crc_difference(window: &mut FileWindow<'_>, position: u64, header: &BatchHead
 }
 
 /// Returns the epochs of up to `count` good batches that follow the one at `position` without a gap.
-fn epochs_behind(
+pub(super) fn epochs_behind(
     window: &mut FileWindow<'_>,
     mut position: u64,
     first: &BatchHeader,

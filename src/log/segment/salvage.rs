@@ -1,15 +1,16 @@
 //! Decides how a recovery gets past a damaged batch, because no other replica may have the records behind it.
 
 use super::batch_check::{BLOCK_BYTES, FileWindow, Place, check};
-use super::flipped_bit::{self, Correction};
 use super::torn_write::may_be_torn;
+use super::{flipped_bit, rebuild};
 use highwater_ids::LeaderEpoch;
 use highwater_platform::disk::File;
 use highwater_records::batch::BatchHeader;
 use std::io;
 
 pub(crate) enum Salvage {
-    Correct(Correction),
+    /// These bytes belong at this position of the file.
+    Correct(Vec<u8>, u64),
     /// Only the records are damaged. The header tells all that the indexes, epochs and producers need.
     StepOver(BatchHeader),
     Cut,
@@ -26,7 +27,10 @@ pub(crate) fn decide(
 ) -> io::Result<Salvage> {
     let window = &mut FileWindow::new(file, file.len()?);
     if let Some(correction) = flipped_bit::find(window, position, place, epoch)? {
-        return Ok(Salvage::Correct(correction));
+        return Ok(Salvage::Correct(vec![correction.byte], correction.position));
+    }
+    if let Some(bytes) = rebuild::find(window, position, place, epoch)? {
+        return Ok(Salvage::Correct(bytes, position));
     }
     // The fields of the producer lie between the two counts of records, which must agree. The outcome of a transaction
     // is not in its marker's header. Nothing has looked for a flipped bit in the header of a larger batch.

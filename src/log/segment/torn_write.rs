@@ -6,7 +6,7 @@
 use super::batch_check::{BLOCK_BYTES, CRC_COVERS_FROM, FileWindow};
 use super::flipped_bit::{bit_from_end, has_unwritten_part};
 use highwater_ids::Offset;
-use highwater_records::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD};
+use highwater_records::batch::{HEADER_BYTES, LENGTH_OVERHEAD};
 use std::io;
 
 const LENGTH_AT: usize = 8;
@@ -32,6 +32,6 @@ pub(super) fn may_be_torn(window: &mut FileWindow<'_>, position: u64, next: Offs
     if difference.count_ones() <= 1 || bit_from_end(difference, end - position - CRC_COVERS_FROM).is_some() {
         return Ok(false);
     }
-    let is_in_place = BatchHeader::parse(&bytes).is_ok_and(|header| header.base_offset == next);
+    let is_in_place = bytes.starts_with(&next.0.to_be_bytes());
     Ok(!is_in_place || has_unwritten_part(window, position, end)?)
 }

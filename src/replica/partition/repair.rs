@@ -268,11 +268,14 @@ impl Repair<'_> {
     }
 }
 
-/// Returns the epoch from which one flipped bit leads to `damaged`, if only one of the `possible` epochs does. Replicas
-/// that return with that epoch then still agree with this log.
+/// Returns the epoch from which one wrong bit, or else one wrong byte, leads to `damaged`, if only one of the `possible`
+/// epochs does. Replicas that return with that epoch then still agree with this log.
 fn former_epoch(damaged: LeaderEpoch, possible: Range<LeaderEpoch>) -> Option<LeaderEpoch> {
-    let mut epochs = (0..31).map(|bit| LeaderEpoch(damaged.0 ^ (1 << bit))).filter(|epoch| possible.contains(epoch));
-    epochs.next().filter(|_| epochs.next().is_none())
+    [1, 8].into_iter().find_map(|width: usize| {
+        let masks = (0..32).step_by(width).flat_map(|shift| (1..1_i32 << width).map(move |bits| bits << shift));
+        let mut epochs = masks.map(|mask: i32| LeaderEpoch(damaged.0 ^ mask)).filter(|epoch| possible.contains(epoch));
+        epochs.next().filter(|_| epochs.next().is_none())
+    })
 }
 
 #[cfg(test)]

@@ -68,12 +68,12 @@ impl Recovery<'_> {
             let Some(reason) = end.damage.clone().filter(|_| may_be_saved) else { break end };
             let place = Place { segment_end: next_base, ..first_of(next) };
             match salvage::decide(&file, position, place, newest(epochs), self.is_synced)? {
-                Salvage::Correct(correction) => {
-                    self.offline_if_failed(file.write_at(&[correction.byte], correction.position))?;
+                Salvage::Correct(bytes, at) => {
+                    self.offline_if_failed(file.write_at(&bytes, at))?;
                     self.sync_each(vec![file.clone()])?;
                     logging::warn!(
                         folder = %self.folder.display(), offset = %next, reason,
-                        "recovery has corrected a flipped bit; test the disk"
+                        "recovery has corrected flipped bits; test the disk"
                     );
                     corrected_at = Some(position);
                 }

@@ -11,6 +11,8 @@ use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
+use highwater_records::batch::{BatchHeader, HEADER_BYTES};
+use highwater_records::control::{Marker, Outcome, marker_batch};
 use highwater_records::validate::ValidBatches;
 use std::path::Path;
 
@@ -364,7 +366,8 @@ fn crash_with(batch_from_end: usize, byte: u64, torn: bool) -> (Option<Damage>, 
     if torn {
         File::open(&path).unwrap().set_len(batch.position as u64 + byte).unwrap();
     } else {
-        spoil(&path, batch.position as u64 + byte);
+        // With its CRC, a header could be rebuilt.
+        [17, byte].iter().for_each(|byte| spoil(&path, batch.position as u64 + byte));
     }
     let folder = LogFolder::open(data.path(), false).unwrap();
     let log = open(&folder, config());
@@ -386,6 +389,7 @@ fn recovery_tells_damage_from_a_write_that_was_cut_short() {
     let (found, end, from) = crash_with(3, 70, false);
     let found = found.map(|damage| damage.from..damage.to);
     assert_eq!((found, end), (Some(from..from + 2), Offset(12)), "an intact header leads to the later batches");
+    assert!(crash_with(1, 16, false).0.is_some(), "a last batch with a lost header may have been acknowledged");
     let (found, end, from) = crash_with(1, 70, true);
     assert_eq!((found, end), (None, from), "a half-written last batch was never acknowledged, so it is no damage");
     let (found, end, from) = crash_with(1, 70, false);
@@ -421,7 +425,7 @@ fn a_lost_header_below_the_recovery_point_does_not_keep_the_log_closed() {
     let (path, from) = (log.segments[1].log.path(), log.segments[1].base);
     let snapshots: Vec<_> = log.snapshots.paths(..).collect();
     drop((log, folder));
-    spoil(&path, 16);
+    lose_header(&path, 0);
     // Without the snapshots the producers are rebuilt from headers.
     snapshots.iter().for_each(|path| disk::remove_file(path).unwrap());
     let folder = LogFolder::open(data.path(), false).unwrap();
@@ -547,5 +551,27 @@ fn kept_damage_does_not_hide_a_later_cut() {
     lose_header(&path, size / 2);
     for opening in ["first", "second"] {
         assert_eq!(found(), Some(Offset(2)..Offset(2)), "{opening} opening");
+    }
+}
+
+#[test]
+fn recovery_rebuilds_headers_and_markers_with_several_wrong_bits() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    (0..4).for_each(|_| append(&mut log, 2));
+    let (path, marker_at) = (log.active().log.path(), log.active().size() as usize);
+    drop(log);
+    let abort = Marker { outcome: Outcome::Abort, coordinator_epoch: 0x0101 };
+    let marker = marker_batch(ProducerId(1), ProducerEpoch(0), abort, 5).unwrap();
+    let header = BatchHeader { base_offset: Offset(8), leader_epoch: LeaderEpoch(2), ..batches_in(&marker)[0].header };
+    let file = File::open(&path).unwrap();
+    let good = [&file.read_vec_at(marker_at, 0).unwrap()[..], &header.encode(), &marker[HEADER_BYTES..]].concat();
+    let fields = [0..8, 8..12, 12..16, 13..15, 0..17, 23..27, 57..61].map(|bytes| (marker_at / 4, bytes));
+    for (start, bytes) in fields.into_iter().chain((21..marker.len()).map(|at| (marker_at, at..at + 1))) {
+        let mut bad = good.clone();
+        bad[start..][bytes.clone()].iter_mut().for_each(|byte| *byte ^= 0xa5);
+        file.write_at(&bad, 0).unwrap();
+        assert_eq!(open(&folder, config()).damage(), None, "{bytes:?} at {start}");
+        assert_eq!(file.read_vec_at(good.len(), 0).unwrap(), good, "{bytes:?} at {start}");
     }
 }

@@ -108,7 +108,7 @@ fn a_small_segment_that_is_cut_after_a_clean_stop_leaves_a_copy() {
     assert!(close_all(&mut logs));
     let path = logs[9].active().log.path();
     drop(logs);
-    File::open(&path).unwrap().write_at(b"x", 16).unwrap();
+    File::open(&path).unwrap().write_at(b"xxx", 16).unwrap();
     let damaged = disk::read_file(&path).unwrap();
     let log = LogFolder::open(root.path(), true).unwrap().log(id(9), "t", config()).unwrap();
     assert!(log.damage().is_some());

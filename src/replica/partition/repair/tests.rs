@@ -149,3 +149,9 @@ fn a_lost_end_is_a_fork_above_the_stored_high_watermark_and_beside_other_damage(
         assert_eq!(one.partition.with_log(|log| log.damage().is_some_and(Damage::is_cut)), Some(true));
     }
 }
+
+#[test]
+fn an_epoch_is_restored_only_if_one_explains_the_damage() {
+    let former = |damaged| former_epoch(LeaderEpoch(damaged), LeaderEpoch(3)..LeaderEpoch(6)).map(|epoch| epoch.0);
+    assert_eq!([0x44, 0x5a_0004, 0x74, 0x5a_5a04].map(former), [Some(4), Some(4), None, None]);
+}
