@@ -40,7 +40,11 @@ pub(super) async fn take_data(aimed: &mut Aimed, end: impl Future<Output = ()>) 
     let Some(node) = aimed.nodes.first().cloned() else { return false };
     let number = aimed.chance.between(0, node.disks.len() as u64) as usize;
     let (kind, name) = (aimed.fault.kind, &node.disks[number]);
-    let flipped = if kind == Kind::Flip { choose_bits(aimed, &node) } else { Vec::new() };
+    let flipped = match (kind, aimed.fault.amount) {
+        (Kind::Flip, 0) => choose_bits(aimed, &node),
+        (Kind::Flip, _) => choose_header(aimed, &node).unwrap_or_default(),
+        _ => Vec::new(),
+    };
     if kind == Kind::Flip && flipped.is_empty() {
         return false;
     }
@@ -121,6 +125,24 @@ fn choose_bits(aimed: &mut Aimed, node: &Node) -> Vec<(PathBuf, usize, u8)> {
             (path, position, chance.between(0, 8) as u8)
         };
         hit.into_iter().map(with_bit).collect()
+    })
+}
+
+/// Chooses bits in the magic and the CRC of one batch, in the newest segment of a log.
+fn choose_header(aimed: &mut Aimed, node: &Node) -> Option<Vec<(PathBuf, usize, u8)>> {
+    let (is_page_cache, chance) = (aimed.cluster.shape.is_page_cache(), &mut aimed.chance);
+    disk::of(node.host, |disk| {
+        let mut files = disk.files();
+        files.retain(|path| {
+            path.extension().is_some_and(|it| it == "log") && !path.iter().any(|part| part == ".canary")
+        });
+        files.retain(|path| batch::batches(disk.content(path, is_page_cache)).next().is_some_and(|it| it.is_ok()));
+        files.sort_by(|one, other| other.cmp(one));
+        files.dedup_by(|older, newest| older.parent() == newest.parent());
+        let path = chance.some(&files, 1).pop()?;
+        let batches = batch::batches(disk.content(&path, is_page_cache)).map_while(Result::ok);
+        let start = chance.some(&Vec::from_iter(batches.map(|found| found.position)), 1).pop()?;
+        Some(Vec::from([16, 17].map(|byte| (path.clone(), start + byte, 2))))
     })
 }
 

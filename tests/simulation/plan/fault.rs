@@ -65,6 +65,7 @@ pub enum Kind {
     /// One disk fails its writes (`amount` 1), its syncs (2), or both (3).
     FailingDisk,
     /// One bit of a journal or of a partition's file flips, or one in many files of a directory. Mostly the node is restarted after that.
+    /// With `amount` 1, a batch in the newest segment of a log loses its header instead, so that no start can save it.
     Flip,
     /// The node is killed, and one or all of its disks are replaced.
     Wipe,
@@ -111,6 +112,10 @@ impl Fault {
         ensure!(is_on_one_node || !kind.takes_data(), "a fault that takes data is `on` one node");
         ensure!(self.file.is_none() || kind == Kind::Flip, "only a flip has a `file`");
         match kind {
+            Kind::Flip => ensure!(
+                self.amount == 0 || (self.amount == 1 && self.file.is_none()),
+                "the amount is 0, or 1 without a `file`"
+            ),
             Kind::FailingDisk => ensure!((1..=3).contains(&self.amount), "the amount is 1, 2 or 3"),
             Kind::ClockJump | Kind::ClockDrift => ensure!(self.amount != 0, "the fault needs an amount"),
             Kind::Delay | Kind::DelayOneWay | Kind::SlowDisk | Kind::BucketSlow => {
@@ -215,6 +220,7 @@ fn amount(chance: &mut Random, kind: Kind) -> i64 {
         Kind::SlowDisk => up_to(&[50, 500, 3_000]),
         Kind::FullDisk => up_to(&[0, 50_000, 4_000_000]),
         Kind::FailingDisk => up_to(&[2]) + 1,
+        Kind::Flip => up_to(&[1]),
         Kind::BucketSlow => up_to(&[500, 5_000]),
         _ => 0,
     }
