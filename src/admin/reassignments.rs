@@ -8,6 +8,7 @@ use highwater_admin_context::views::ids;
 use highwater_controller::replica_states::ReplicaState;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::intent::{Intent, ReassignmentWish};
 use highwater_proto::admin::reassignments_server::Reassignments;
@@ -110,6 +111,13 @@ impl ReassignmentsService {
 /// Returns the reason why a move cannot go on. It names no partition, so that equal reasons can be told once.
 fn obstacle(image: &Image, topic: &str, id: TopicPartition, partition: &Partition) -> Option<String> {
     if image.awaits_bucket_check(id) {
+        if matches!(image.tiers.bucket.ownership, Ownership::Lost { .. }) {
+            return Some(format!(
+                "this cluster has lost its bucket, so a replica that leaves may have the last copy of records. Cancel \
+                 the move, take the bucket back with `highwater tier claim`, or go on without it after \
+                 `highwater tier disable {topic}`"
+            ));
+        }
         return Some(
             "the leader must first read the older records in the bucket. If that lasts, run `highwater tier status`"
                 .into(),

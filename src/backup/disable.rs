@@ -44,8 +44,12 @@ pub(crate) async fn run(
             }
             let mut numbers = (0..).take(topic.partitions.len());
             if let Some(number) = numbers.find(|it| image.tier_ending(TopicPartition::new(topic.id, *it)).is_some()) {
-                let waiting_for = format!("{name}-{number} needs the bucket until all its replicas are in sync");
-                progress.send(DisableTierResponse { waiting_for, ..look(&cluster, &image, topic).await }).await;
+                let mut waiting = look(&cluster, &image, topic).await;
+                if waiting.waiting_for.is_empty() {
+                    waiting.waiting_for =
+                        format!("{name}-{number} needs the bucket until all its replicas are in sync");
+                }
+                progress.send(waiting).await;
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -80,6 +84,13 @@ async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTie
     let nodes: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|one| one.replicas.iter().copied()).collect();
     let (mut report, mut copies, mut problems) = (DisableTierResponse::default(), BTreeMap::new(), BTreeMap::new());
     for node in nodes {
+        if !image.is_alive(node) {
+            let advice = format!(
+                "the broker is down; start it, or give its disk up with `highwater broker remove {node} --force`"
+            );
+            problems.insert(node, advice);
+            continue;
+        }
         let request = DescribeCopiesRequest { topic: topic.name.clone(), partition: None };
         match cluster.describe_copies(node, request).await {
             Ok(described) => {
@@ -91,13 +102,17 @@ async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTie
     }
     let mut has_problem = false;
     for (number, partition) in (0..).zip(&topic.partitions) {
-        let entry = image.tiers.partitions.get(&TopicPartition::new(topic.id, number)).copied().unwrap_or_default();
-        for node in &partition.replicas {
+        let id = TopicPartition::new(topic.id, number);
+        let (entry, has_ended) =
+            (image.tiers.partitions.get(&id).copied().unwrap_or_default(), image.has_ended_tiering(id));
+        // A broker that was removed by force stays among the replicas. The leader's disk takes its place.
+        for node in partition.replicas.iter().filter(|it| image.brokers.contains_key(*it) || partition.leader.is_none())
+        {
             report.replicas += 1;
             let copy = copies.get(&(*node, number));
             let lacks = |log_start: i64| entry.has_records() && log_start > entry.start.0;
             let is_in_sync = partition.isr.contains(node);
-            if copy.is_some_and(|copy| copy.downloads && !lacks(copy.log_start)) && is_in_sync {
+            if has_ended || (copy.is_some_and(|copy| copy.downloads && !lacks(copy.log_start)) && is_in_sync) {
                 report.replicas_done += 1;
                 continue;
             }

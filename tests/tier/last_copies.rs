@@ -136,6 +136,26 @@ fn a_restore_keeps_the_records_of_a_topic_whose_tiering_was_ending() {
     assert_eq!(consume(&new, "t --from-beginning"), Vec::from_iter(0..40));
 }
 
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_move_in_a_deposed_cluster_names_its_way_out() {
+    let bucket = tempfile::tempdir().unwrap();
+    let old = start("tier-move-deposed", 3, &[url(bucket.path())], &[]);
+    create_on_node_2(&old, bucket.path());
+    upload(&old, "t", 0..40);
+    reassign(&old, "2,3");
+    let new = start("tier-move-owner", 1, &[url(bucket.path())], &[]);
+    json(&new, "cluster restore --yes --max-replicas 1");
+    wait_for_state(&old, "deposed", "");
+    move_with_kafka(&old, 3);
+    let status = cli(&old, "topic reassign t --status");
+    let status = status.stdout() + &status.stderr();
+    assert!(status.contains("highwater tier disable t"), "{status}");
+    cli(&old, "tier disable t").assert_ok("tier disable");
+    wait_for_leader(&old, 3, 1);
+    assert_eq!(consume(&old, "t --from-beginning"), Vec::from_iter(0..40));
+}
+
 /// Waits until the move of topic t has completed, or is held up.
 fn wait_for_end_of_check(cluster: &Cluster) {
     wait_for("the bucket is checked", DEADLINE, || {

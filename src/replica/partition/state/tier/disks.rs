@@ -121,7 +121,9 @@ impl TierState {
 
     fn start_to_report(&mut self, disks: &Disks<'_>, entry: &TieredPartition, now_ms: i64) -> Option<Offset> {
         let (start, stored) = (disks.lowest_start(&[])?, disks.image.disks_start(disks.id));
-        let is_due = now_ms.abs_diff(*self.start_reported_ms.get_or_insert(now_ms)) >= REPORT_INTERVAL_MS;
+        let waited_ms = now_ms.abs_diff(*self.start_reported_ms.get_or_insert(now_ms));
+        // Without a first report, as after an upgrade, the replacement of a dead broker would read the whole bucket.
+        let is_due = stored == Offset::ZERO || waited_ms >= REPORT_INTERVAL_MS;
         (start < stored || (is_due && start > stored.max(entry.start))).then(|| {
             self.start_reported_ms = Some(now_ms);
             start
