@@ -24,6 +24,7 @@ use highwater_metadata::command::GroupChange;
 use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
 use highwater_metadata::internal_topic::TopicCreator;
 use highwater_platform::clock;
@@ -224,6 +225,7 @@ impl GroupRuntime {
 
     fn is_retained(&self, since_ms: i64) -> bool {
         clock::wall_ms().saturating_sub(since_ms) < self.settings.offsets_retention_ms
+            || self.image().holds(HoldPart::Cluster)
     }
 
     /// Reads a group's state machine, which is woken for the moment if need be.
