@@ -34,6 +34,8 @@ pub(crate) async fn for_restore(cluster: &TierCluster, source: &Source) -> Resul
         owner: contact(&cluster.parts.quorum, bucket),
         restored_from: Some(source.number),
         next_schema_id: source.first_schema_id(),
+        untiered_ends: None,
+        mirrors: None,
         ..source.checkpoint.supplement.clone().unwrap_or_default()
     });
     let claim = Arc::new(Checkpoint { header, supplement, ..Checkpoint::clone(&source.checkpoint) });

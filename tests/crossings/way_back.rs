@@ -377,3 +377,117 @@ fn a_restore_keeps_expired_records_and_newer_checkpoints_until_the_hold_ends() {
     wait_for_garbage_collection(&cluster);
     assert_eq!(count(&cluster, "later"), 30);
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn an_untiered_topic_that_has_all_results_keeps_no_offsets_from_being_adopted() {
+    let (_bucket, store) = bucket();
+    let cluster = start("back-idle", 3, &store, &["offsets.topic.num.partitions=1", NO_DELAY]);
+    cluster.create_topic("t", 1, 3, &TIERED);
+    cluster.create_topic("idle", 1, 3, &[]);
+    cluster.create_topic("empty", 1, 3, &[]);
+    ["t", "idle"].into_iter().for_each(|topic| produce(&cluster, topic, 0..50));
+    until_ok(&cluster, 1, "group reset-offsets old --topic t --to-offset 10 --execute");
+    json(&cluster, "tier sync");
+    cluster.stop(1);
+    for group in ["old", "new"] {
+        until_ok(&cluster, 2, &format!("group reset-offsets {group} --topic t --to-offset 40 --execute"));
+    }
+    until_ok(&cluster, 2, "tier sync");
+    lose_majority(&cluster);
+
+    recover(&cluster);
+    [2, 3].into_iter().for_each(|node| cluster.start_node(node));
+    ["t", "__consumer_offsets"].into_iter().for_each(|topic| wait_in_sync(&cluster, topic));
+    for group in ["old", "new"] {
+        assert_eq!(consume(&cluster, &format!("t --group {group}")), Vec::from_iter(40..50), "{group}");
+    }
+    assert_eq!(consume(&cluster, "idle --group new"), Vec::from_iter(0..50), "the group does not look new");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_survivor_that_missed_a_reversal_is_no_second_writable_site() {
+    let ((_bucket, store), west) = (bucket(), Cluster::start("back-west", 1, &[]));
+    let east = start("back-east", 3, &store, &[]);
+    for topic in ["t", "tail"] {
+        east.create_topic(topic, 1, 3, &[]);
+        produce(&east, topic, 0..10);
+    }
+    until_ok(&west, 1, &format!("mirror create l --source {} --topics t.*", east.bootstrap()));
+    wait_for("the copy is complete", DEADLINE, || (count(&west, "t") + count(&west, "tail") == 20).then_some(()));
+    until_ok(&west, 1, "mirror failover l --yes");
+    produce(&east, "tail", 100..105);
+    json(&east, "tier sync");
+    east.stop(1);
+    let reverse = format!("mirror reverse l --source {} --topics t.* --cut-tail", west.bootstrap());
+    until_ok(&east, 2, &reverse);
+    ["t", "tail"].into_iter().for_each(|topic| produce(&west, topic, 10..20));
+    until_ok(&east, 2, "tier sync");
+    lose_majority(&east);
+
+    let warnings = recover(&east);
+    [2, 3].into_iter().for_each(|node| east.start_node(node));
+    ["t", "tail"].into_iter().for_each(|topic| wait_in_sync(&east, topic));
+    let write = format!("echo 7 | {} produce t --bootstrap {}", support::HIGHWATER, east.bootstrap());
+    let written = support::run("sh", &["-c", &write]);
+    assert!(!written.ok() && written.stderr().contains("mirror"), "both sites take writes: {}", written.stderr());
+    assert!(warnings.contains("topics became mirrors"));
+    wait_for("the tail stops its partition", DEADLINE, || {
+        cli(&east, "mirror status l -o json").stdout().contains("never copied").then_some(())
+    });
+    assert_eq!(count(&east, "tail"), 15);
+    until_ok(&east, 1, &reverse);
+    for topic in ["t", "tail"] {
+        wait_for("the link copies", DEADLINE, || (count(&east, topic) == 20).then_some(()));
+        assert_eq!(consume(&east, &format!("{topic} --from-beginning")), Vec::from_iter(0..20));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_hold_outlasts_a_full_disk_and_the_retention_of_offsets() {
+    let (_bucket, store) = bucket();
+    let lost = start("back-full-lost", 1, &store, &["log.retention.check.interval.ms=3600000"]);
+    lost.create_topic("aged", 1, 1, &TIERED);
+    json(&lost, "tier sync");
+    produce_old(&lost, "aged", 0, 0..100);
+    until_ok(&lost, 1, "group reset-offsets idle --topic aged --to-offset 40 --execute");
+    json(&lost, "tier sync");
+    drop(lost);
+
+    let expiry = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=100"];
+    let cluster = start("back-full", 1, &store, &expiry);
+    json(&cluster, "cluster restore --yes");
+    // A reserve above the disk's size leaves no room for records.
+    let reserve =
+        |bytes: i64| until_ok(&cluster, 1, &format!("broker config set 1 highwater.disk.reserve.bytes={bytes}"));
+    reserve(1 << 60);
+    wait_for("the offset is beyond its retention", DEADLINE, || {
+        (json(&cluster, "cluster hold status")["expired_groups"] == json!(["idle"])).then_some(())
+    });
+    assert_eq!(count(&cluster, "aged"), 100);
+    json(&cluster, "cluster hold release --topic aged --yes");
+    wait_until_count(&cluster, "aged", |count| count == 0);
+
+    reserve(-1);
+    wait_for_retention(&cluster, "canary");
+    let has_offset = || cli(&cluster, "group describe idle").stdout().contains("aged");
+    assert!(has_offset());
+    assert_eq!(json(&cluster, "cluster hold release --yes")["expired_offsets"], 1);
+    wait_for("the offset expires", DEADLINE, || (!has_offset()).then_some(()));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn tiering_ends_without_a_broker_that_was_removed_by_force() {
+    let (_bucket, store) = bucket();
+    let cluster = start("back-removed", 3, &store, &[]);
+    cluster.create_topic("t", 1, 3, &TIERED);
+    produce(&cluster, "t", 0..100);
+    json(&cluster, "tier sync");
+    cluster.stop(3);
+    until_ok(&cluster, 1, "broker remove 3 --force");
+    cli(&cluster, "tier disable t").assert_ok("tier disable");
+    assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..100));
+}

@@ -84,7 +84,9 @@ pub fn make(AdoptionFacts { way, image, checkpoint, mut contents, secrets, files
             warnings
                 .push("the ACLs will have no effect, because authorizer.class.name is not set on all brokers".into());
         }
-        warnings.extend(unknown_links(image, &contents));
+        if !is_recovery || checkpoint.mirrors().is_none() {
+            warnings.extend(unknown_links(image, &contents));
+        }
     }
     Adoption { contents, access, configs, inherited: new, warnings }
 }
@@ -101,12 +103,12 @@ fn resume_tiering(topics: &mut [SavedTopic]) -> Option<String> {
     (!resumed.is_empty()).then(|| format!("the tiering of {topics} had not ended yet, and is turned on again"))
 }
 
-/// Names the links and mirrors that the image lacks. A checkpoint has only the names of links.
+/// Names the links and mirrors that the image lacks, where they are not adopted.
 fn unknown_links(image: &Image, contents: &Contents) -> Vec<String> {
     let links = Vec::from_iter(contents.links.iter().filter(|link| !image.mirrors.links.contains_key(*link)));
     let mirrors = |is_kept: bool| {
         let unknown = contents.topics.iter().filter(|topic| topic.is_mirror && !image.mirrors.is_read_only(topic.id));
-        let chosen = unknown.filter(|topic| (topic.has_tiered_records() || image.topic(topic.id).is_some()) == is_kept);
+        let chosen = unknown.filter(|topic| (!topic.is_left_to_link() || image.topic(topic.id).is_some()) == is_kept);
         let names = Vec::from_iter(chosen.map(|topic| &topic.name));
         (!names.is_empty()).then(|| named("topic", &names))
     };

@@ -2,7 +2,8 @@
 //!
 //! A job writes its results before it commits the offsets of their inputs. A *cut* is the offsets at one time, and the
 //! log ends of all tiered partitions just after that. Once the uploads have reached those ends, the bucket has every
-//! result of the cut's offsets. A checkpoint gets the newest such cut.
+//! result of the cut's offsets. A checkpoint gets the newest such cut. It also gets that cut's ends of the untiered
+//! partitions, with which a recovery compares the surviving logs.
 
 use highwater_budget::{Share, pool};
 use highwater_ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
@@ -12,16 +13,21 @@ use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::offsets::{
     GroupOffsets, OffsetsIndex, PackedOffsets, PartitionOffset, SHARE_START, TopicOffsets,
 };
+use highwater_tier::checkpoint::supplement::LogEnd;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Cuts that wait for uploads. Each holds all offsets, so a node with little memory keeps fewer.
 const PENDING_MAX: usize = 6;
 const PENDING_MIN: usize = 2;
-/// The end of a log whose leader did not respond. A later cut lowers it.
-pub(super) const UNKNOWN_END: Offset = Offset(i64::MAX);
 
-pub(super) type LogEnds = BTreeMap<TopicPartition, Offset>;
+#[derive(Default)]
+pub(super) struct LogEnds {
+    /// A later cut lowers an end that is unknown.
+    pub uploading: BTreeMap<TopicPartition, Offset>,
+    /// Empty logs are left out.
+    pub untiered: Vec<(TopicPartition, LogEnd)>,
+}
 
 #[derive(Default)]
 pub(super) struct Cuts {
@@ -39,9 +45,10 @@ struct Cut {
     /// The topics that had these names. Offsets say nothing about a later topic of the same name.
     topics: BTreeMap<String, TopicId>,
     /// The ends that the uploads have not reached.
-    ends: LogEnds,
+    ends: BTreeMap<TopicPartition, Offset>,
     /// The same ends with their epochs. Once a log has lost records below one, the offsets may pass new records.
     positions: Vec<Position>,
+    untiered_ends: Option<Vec<(TopicPartition, LogEnd)>>,
     /// `tier sync` waits for this cut.
     is_requested: bool,
 }
@@ -54,6 +61,7 @@ pub(super) struct ChosenOffsets {
     /// The present offsets, where they differ.
     pub newest: Vec<TopicOffsets>,
     pub new_groups: BTreeSet<String>,
+    pub untiered_ends: Option<Vec<(TopicPartition, LogEnd)>>,
 }
 
 /// Returns the offsets up to which redrives have used letters, each with its partition of `__consumer_offsets`.
@@ -77,8 +85,10 @@ impl Cuts {
     /// Goes on from the checkpoint of a former controller.
     pub(crate) fn after(previous: &Checkpoint, cluster: ClusterId) -> Cuts {
         let is_own = previous.contents.cluster == cluster && previous.header.index != RaftIndex(0);
+        let supplement = previous.supplement.as_ref().filter(|_| is_own);
         let uploaded = Cut {
-            time_ms: previous.supplement.as_ref().filter(|_| is_own).and_then(|supplement| supplement.offsets_ms),
+            time_ms: supplement.and_then(|supplement| supplement.offsets_ms),
+            untiered_ends: supplement.and_then(|supplement| supplement.untiered_ends.clone()),
             offsets: previous.contents.offsets.clone(),
             topics: previous.contents.topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect(),
             ..Cut::default()
@@ -100,7 +110,7 @@ impl Cuts {
         &mut self,
         time_ms: i64,
         offsets: GroupOffsets,
-        ends: LogEnds,
+        LogEnds { uploading: ends, untiered }: LogEnds,
         image: &Image,
         is_requested: bool,
     ) {
@@ -119,7 +129,8 @@ impl Cuts {
         let bytes: usize = offsets.values().flatten().map(TopicOffsets::memory_bytes).sum();
         let pending_max = (pool(Share::Offsets).capacity() / 2 / bytes.max(1)).clamp(PENDING_MIN, PENDING_MAX);
         let positions = ends.iter().filter_map(|(id, end)| image.position(*id, *end)).collect();
-        self.pending.push(Cut { time_ms: Some(time_ms), offsets, topics, ends, positions, is_requested });
+        let (time_ms, untiered_ends) = (Some(time_ms), Some(untiered));
+        self.pending.push(Cut { time_ms, offsets, topics, ends, positions, untiered_ends, is_requested });
         while self.pending.len() > pending_max {
             // The oldest cut is uploaded first, so it stays. The others spread over the time since then.
             let cost = |at: &usize| {
@@ -135,7 +146,8 @@ impl Cuts {
     pub(crate) fn choose(&mut self, image: &Image) -> ChosenOffsets {
         self.advance(image);
         let uploaded = &self.uploaded;
-        let mut chosen = ChosenOffsets { time_ms: uploaded.time_ms, ..ChosenOffsets::default() };
+        let untiered_ends = uploaded.untiered_ends.clone();
+        let mut chosen = ChosenOffsets { time_ms: uploaded.time_ms, untiered_ends, ..ChosenOffsets::default() };
         let Some(newest) = self.pending.last() else {
             return ChosenOffsets { offsets: uploaded.offsets.clone(), ..chosen };
         };
@@ -233,7 +245,8 @@ mod tests {
         fn commit(&mut self, time_ms: i64, offset: i64, end: Offset, is_requested: bool) {
             let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }].into();
             let offsets = [(0, vec![TopicOffsets { group: "job".into(), topic: "in".into(), partitions }])].into();
-            self.cuts.add(time_ms, offsets, [(self.output(), end)].into(), &self.image, is_requested);
+            let ends = LogEnds { uploading: [(self.output(), end)].into(), untiered: Vec::new() };
+            self.cuts.add(time_ms, offsets, ends, &self.image, is_requested);
         }
 
         fn offset_after_upload(&mut self, end: i64) -> i64 {
@@ -266,7 +279,7 @@ mod tests {
     #[test]
     fn a_silent_leader_holds_the_offsets_back_and_a_reset_counts_at_once() {
         let mut job = Job::new();
-        job.commit(1, 7, UNKNOWN_END, false);
+        job.commit(1, 7, LogEnd::UNKNOWN.offset, false);
         assert_eq!(job.offset_after_upload(7), 0);
         assert_eq!(job.cuts.choose(&job.image).new_groups, ["job".to_string()].into());
         job.commit(2, 9, Offset(9), false);

@@ -39,7 +39,7 @@ pub enum RestoreRefusal {
 
 /// Returns the topics that a restore creates. A mirror without tiered records is left to a new link.
 pub fn topics(contents: &Contents) -> impl Iterator<Item = &SavedTopic> {
-    contents.topics.iter().filter(|topic| !topic.is_mirror || topic.has_tiered_records())
+    contents.topics.iter().filter(|topic| !topic.is_left_to_link())
 }
 
 /// Returns the changes that create all partitions that `image` still lacks.

@@ -1,13 +1,13 @@
 //! Writes the checkpoints of one controller's term.
 
-use super::cuts::{self, ChosenOffsets, Cuts, LogEnds, UNKNOWN_END};
+use super::cuts::{self, ChosenOffsets, Cuts, LogEnds};
 use super::error::KeeperError;
 use super::ownership;
 use super::peers::BucketPeers;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use highwater_ids::{BrokerId, IncarnationId, TopicPartition};
-use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, is_internal};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::levels::Feature;
@@ -21,7 +21,7 @@ use highwater_tier::checkpoint::offsets::GroupOffsets;
 use highwater_tier::checkpoint::schemas::SchemasObject;
 use highwater_tier::checkpoint::secrets::SealedSecrets;
 use highwater_tier::checkpoint::storage::{self, Listed};
-use highwater_tier::checkpoint::supplement::{OwnerContact, SavedConfigs, Supplement};
+use highwater_tier::checkpoint::supplement::{LogEnd, OwnerContact, SavedConfigs, Supplement};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -101,11 +101,11 @@ impl Writer {
         let offsets = self.read_progress().await;
         let image = self.quorum.image();
         let needs_ends = self.cuts.get_or_insert_default().needs_ends(&offsets, &image);
-        let ends = if needs_ends { self.read_ends(&image).await } else { LogEnds::new() };
+        let ends = if needs_ends { self.read_ends(&image).await } else { LogEnds::default() };
         self.cuts.get_or_insert_default().add(time_ms, offsets, ends, &image, is_forced);
         let broker_configs = self.read_broker_configs().await;
         let image = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
-        let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups } =
+        let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups, untiered_ends } =
             self.cuts.get_or_insert_default().choose(&image);
         let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
         let supplement = Supplement {
@@ -118,6 +118,8 @@ impl Writer {
             restored_from: None,
             schemas: self.save_schemas(&image, number, is_forced).await?,
             next_schema_id: image.allows(Feature::Schemas).then(|| image.schemas.id_above_all()),
+            untiered_ends,
+            mirrors: (!image.mirrors.is_unused()).then(|| image.mirrors.clone()),
         };
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =
@@ -232,13 +234,14 @@ impl Writer {
         offsets
     }
 
-    /// Asks the leaders for the log ends of all partitions that upload.
+    /// Asks the leaders for the log ends of all topics but the internal ones.
     async fn read_ends(&self, image: &Image) -> LogEnds {
-        let (mut ends, mut by_leader) = (LogEnds::new(), BTreeMap::<BrokerId, Vec<TopicPartition>>::new());
-        for topic in image.topics.values().filter(|topic| image.configs.is_uploading(&topic.name)) {
+        let (mut ends, mut by_leader) = (BTreeMap::new(), BTreeMap::<BrokerId, Vec<TopicPartition>>::new());
+        for topic in image.topics.values().filter(|topic| !is_internal(&topic.name)) {
+            let is_uploading = image.configs.is_uploading(&topic.name);
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let id = TopicPartition::new(topic.id, number);
-                ends.insert(id, UNKNOWN_END);
+                ends.insert(id, (is_uploading, LogEnd::UNKNOWN));
                 if let Some(leader) = partition.leader {
                     by_leader.entry(leader).or_default().push(id);
                 }
@@ -247,11 +250,22 @@ impl Writer {
         let reads: Vec<_> = by_leader.into_iter().map(|(leader, ids)| self.peers.replica_states(leader, ids)).collect();
         for state in join_all(reads).await.into_iter().flatten() {
             let epoch = image.partition(state.partition).map(|partition| partition.leader_epoch);
-            if state.is_leader && epoch.is_some_and(|epoch| state.leader_epoch >= epoch) {
-                ends.insert(state.partition, state.log_end);
+            let is_current = state.is_leader && epoch.is_some_and(|epoch| state.leader_epoch >= epoch);
+            match ends.get_mut(&state.partition).filter(|_| is_current) {
+                Some((false, _))
+                    if state.log_start == state.log_end && !image.tiers.partitions.contains_key(&state.partition) =>
+                {
+                    ends.remove(&state.partition);
+                }
+                Some((_, end)) => *end = LogEnd { last_epoch: state.last_epoch, offset: state.log_end },
+                None => {}
             }
         }
-        ends
+        let those = |wanted: bool| ends.iter().filter(move |(_, (is_uploading, _))| *is_uploading == wanted);
+        LogEnds {
+            uploading: those(true).map(|(id, (_, end))| (*id, end.offset)).collect(),
+            untiered: those(false).map(|(id, (_, end))| (*id, *end)).collect(),
+        }
     }
 
     /// Asks each process of a broker once for the configs of its file. Returns `None` while those of a running broker

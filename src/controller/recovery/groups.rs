@@ -6,7 +6,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::encoding::digest;
-use highwater_metadata::group_partition::{OFFSETS_TOPIC, is_internal, partition_for};
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::{self, HoldPart};
 use highwater_metadata::internal_topic::InternalTopic;
@@ -38,8 +38,13 @@ pub(super) fn add_offsets_topic(image: &mut Image, saved: &SavedState, file: &Br
 
 /// Marks the partitions of `__consumer_offsets` that the checkpoint may be ahead of. Returns the warnings about groups.
 ///
-/// Nobody knows where a group writes its results. So no offsets are adopted if any of those may be lost.
-pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Option<&SavedState>) -> Vec<String> {
+/// Nobody knows where a group writes its results. So no offsets are adopted if any topic is `short` of results.
+pub(super) fn adopt_offsets(
+    image: &mut Image,
+    recovery: &Recovery,
+    saved: Option<&SavedState>,
+    short: BTreeSet<String>,
+) -> Vec<String> {
     let Some(topic) = recovery.topics.values().find(|topic| topic.name == OFFSETS_TOPIC) else { return Vec::new() };
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let verdict = |group: &str| topic.partitions[partition_for(group, count).unsigned_abs() as usize].verdict();
@@ -52,14 +57,15 @@ pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Optio
     };
     let offsets = saved.into_iter().flat_map(|saved| saved.checkpoint.contents.offsets.values().flatten());
     let behind: BTreeSet<&str> = offsets.clone().map(|one| one.group.as_str()).filter(is_behind).collect();
-    let (mut warnings, short) = (Vec::new(), short_untiered_topics(image, recovery, is_newer));
-    if !short.is_empty() && !behind.is_empty() {
-        image.apply(image.index, &hold::command((0..count).map(|number| (HoldPart::SavedOffsets(number), None))));
-        for one in
-            offsets.filter(|it| behind.contains(it.group.as_str()) && !it.group.starts_with(REDRIVE_GROUP_PREFIX))
-        {
+    for one in offsets.filter(|it| behind.contains(it.group.as_str()) && !it.group.starts_with(REDRIVE_GROUP_PREFIX)) {
+        // An unknown group would look new in the partitions that the checkpoint lacks, or if the store fails later.
+        if !short.is_empty() || !image.groups.groups.contains_key(&one.group) {
             image.mark_lost_group(&one.group, one.partitions.iter().any(|it| it.metadata == SHARE_START));
         }
+    }
+    let mut warnings = Vec::new();
+    if !short.is_empty() && !behind.is_empty() {
+        image.apply(image.index, &hold::command((0..count).map(|number| (HoldPart::SavedOffsets(number), None))));
         warnings.push(format!(
             "The checkpoint's offsets are NOT ADOPTED, because results may be missing from untiered topics: {}. These \
              groups repeat their work from their surviving offsets, or from the oldest record where they have none, \
@@ -95,15 +101,4 @@ pub(super) fn adopt_offsets(image: &mut Image, recovery: &Recovery, saved: Optio
         }
     }
     warnings
-}
-
-/// Names the untiered topics that may lack results. A checkpoint's offsets match only the records of tiered topics.
-fn short_untiered_topics<'a>(image: &Image, recovery: &'a Recovery, is_newer: bool) -> BTreeSet<&'a String> {
-    let is_whole =
-        |verdict| verdict == Verdict::Complete || (verdict == Verdict::CompleteUntilLastContact && !is_newer);
-    let untiered = recovery.topics.values().filter(|it| !is_internal(&it.name) && !image.configs.is_tiered(&it.name));
-    let short = untiered.filter(|topic| !topic.partitions.iter().all(|partition| is_whole(partition.verdict())));
-    // A link copies the records of its mirrors again.
-    let is_mirror = |name: &String| image.topic_ids.get(name).is_some_and(|id| image.mirrors.is_read_only(*id));
-    short.map(|topic| &topic.name).filter(|name| !is_mirror(name)).collect()
 }

@@ -90,7 +90,8 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
     for ConfigChange { resource, set } in &adoption.configs {
         image.configs.change(resource, set.iter().map(|(name, value)| (name, value.as_ref())));
     }
-    warnings.extend(topics::adopt(image, &adoption.contents, &survivors));
+    let mirrors = checkpoint.mirrors().filter(|_| saved.is_newer);
+    warnings.extend(topics::adopt(image, &adoption.contents, mirrors, &survivors));
     warnings
 }
 

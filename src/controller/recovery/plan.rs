@@ -3,7 +3,7 @@
 use super::bucket::BucketView;
 use super::roster::Roster;
 use super::verdict::{SurvivingReplica, judge};
-use super::{groups, merge, topics};
+use super::{groups, merge, results, topics};
 use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
 use highwater_metadata::command::Command;
@@ -80,7 +80,9 @@ pub fn make(facts: PlanFacts) -> Plan {
         ..Recovery::default()
     };
     warnings.splice(0..0, consequences(&image, &recovery, &logs, bucket.unseen_at_ms().is_some()));
-    warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved));
+    let log_on = |broker: BrokerId, id: TopicPartition| logs.get(&broker)?.replicas.get(&id).copied();
+    let short = saved.map(|saved| results::short_topics(&image, &recovery, saved, log_on)).unwrap_or_default();
+    warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved, short));
     warnings.extend(level_and_hold(before.level(), image.level(), &examinations));
     recovery.warnings = warnings;
     recovery.token = token(&image, &recovery, &roster, checkpoint);
@@ -139,6 +141,10 @@ fn consequences(
     let mut warnings = vec![format!(
         "Changes of the metadata after {newest} are undone. Check recent topics, deletions, configs, users and ACLs."
     )];
+    // A first reversal leaves no trace in an older image, so every plan says this.
+    warnings.push(format!(
+        "If another site has taken over since {newest}, keep producers away until you have run `highwater mirror reverse`."
+    ));
     if !image.schemas.is_empty() {
         warnings.push(
             "Schemas that were registered after the last contact may be lost, and records with their ids cannot be \

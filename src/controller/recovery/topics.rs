@@ -5,7 +5,7 @@ use highwater_ids::*;
 use highwater_metadata::command::{Command, ConfigResource};
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{MirrorState, Seal};
+use highwater_metadata::image::mirrors::{MirrorState, Mirrors, Seal};
 use highwater_text::words::first_listed;
 use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
 use std::collections::BTreeSet;
@@ -14,7 +14,14 @@ use std::sync::Arc;
 const NAMED_TOPICS_MAX: usize = 10;
 
 /// Returns what the operator should know. Partitions that only the bucket knows go to `survivors` first.
-pub(super) fn adopt(image: &mut Image, contents: &Contents, survivors: &[BrokerId]) -> Vec<String> {
+///
+/// Without `mirrors`, as from release 0.5, only promotions and the deletions of links can be adopted.
+pub(super) fn adopt(
+    image: &mut Image,
+    contents: &Contents,
+    mirrors: Option<&Mirrors>,
+    survivors: &[BrokerId],
+) -> Vec<String> {
     let saved: BTreeSet<TopicId> = contents.topics.iter().map(|topic| topic.id).collect();
     let deleted = image.topics.values().filter(|topic| !is_internal(&topic.name) && !saved.contains(&topic.id));
     let (deleted_ids, deleted): (Vec<TopicId>, Vec<String>) =
@@ -30,27 +37,34 @@ pub(super) fn adopt(image: &mut Image, contents: &Contents, survivors: &[BrokerI
     let (mut unseen, mut promoted, mut untiered) = (Vec::new(), Vec::new(), Vec::new());
     for topic in &contents.topics {
         let (is_known, was_tiered) = (image.topic(topic.id).is_some(), image.configs.is_tiered(&topic.name));
-        // Without its link, a mirror would take writes. A link that the image knows creates it again.
-        let is_left_out = image.brokers.is_empty()
-            || image.topic_ids.contains_key(&topic.name)
-            || (topic.is_mirror && !topic.has_tiered_records());
+        let is_left_out =
+            image.brokers.is_empty() || image.topic_ids.contains_key(&topic.name) || topic.is_left_to_link();
         if !topic.is_mirror && image.mirrors.is_read_only(topic.id) {
             promote(image, topic.id);
             promoted.push(topic.name.clone());
         }
         if is_known || !is_left_out {
-            adopt_topic(image, topic, survivors);
+            adopt_topic(image, topic, mirrors.is_some(), survivors);
             unseen.extend((!is_known).then(|| topic.name.clone()));
             untiered
                 .extend((is_known && was_tiered && !image.configs.is_tiered(&topic.name)).then(|| topic.name.clone()));
         }
     }
+    let (deleted_links, before) = (remove_deleted_links(image, &contents.links), image.mirrors.clone());
+    if let Some(mirrors) = mirrors {
+        image.adopt_mirrors(mirrors);
+    }
+    let new_links = image.mirrors.links.keys().filter(|link| !before.links.contains_key(*link)).cloned().collect();
+    let new_mirrors =
+        image.topics.values().filter(|it| image.mirrors.is_read_only(it.id) && !before.is_read_only(it.id));
     let findings = [
         (unseen, "topics were created", "come back with their uploaded records only"),
         (deleted, "topics were deleted", "their logs are set aside as strays"),
         (promoted, "mirrors were promoted", "take writes"),
         (untiered, "topics ended their tiering", "lack their older records, which `cluster restore --topic` may find"),
-        (remove_deleted_links(image, &contents.links), "links were deleted", "copy nothing more"),
+        (deleted_links, "links were deleted", "copy nothing more"),
+        (new_links, "links were created", "come back; check them with `highwater mirror status`"),
+        (new_mirrors.map(|it| it.name.clone()).collect(), "topics became mirrors", "take no writes"),
     ];
     let sentence = |(names, change, result): (Vec<String>, &str, &str)| {
         let names = first_listed(names, NAMED_TOPICS_MAX);
@@ -66,7 +80,7 @@ pub(super) fn placed(image: &Image, survivors: &[BrokerId], place: usize, count:
     rotated(survivors).into_iter().chain(rotated(&others)).take(count.max(1)).collect()
 }
 
-fn adopt_topic(image: &mut Image, topic: &SavedTopic, survivors: &[BrokerId]) {
+fn adopt_topic(image: &mut Image, topic: &SavedTopic, has_mirrors: bool, survivors: &[BrokerId]) {
     let resource = ConfigResource::Topic(topic.name.clone());
     image.configs.overrides.remove(&resource);
     image.configs.change(&resource, topic.configs.iter().map(|(name, value)| (name, Some(value))));
@@ -78,7 +92,7 @@ fn adopt_topic(image: &mut Image, topic: &SavedTopic, survivors: &[BrokerId]) {
                 known.partition_epoch = known.partition_epoch.max(PartitionEpoch(known.leader_epoch.0));
             }
             // A link adds the partitions of its mirrors itself.
-            None if image.mirrors.is_read_only(topic.id) => return,
+            None if !has_mirrors && image.mirrors.is_read_only(topic.id) => return,
             None => {
                 let replicas = placed(image, survivors, place, saved.replica_count);
                 image.add_unseen_partition((topic.id, &topic.name), replicas, saved.leader_epoch);

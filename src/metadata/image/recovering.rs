@@ -3,7 +3,7 @@
 //! The lost nodes may have given out numbers that no survivor has seen. Each number therefore jumps beyond their reach.
 
 use super::groups::Group;
-use super::mirrors::MirrorPartition;
+use super::mirrors::{MirrorPartition, Mirrors};
 use super::root::Image;
 use super::topics::{Partition, Topic};
 use crate::command::Command;
@@ -67,6 +67,32 @@ impl Image {
             Arc::make_mut(promoted).partitions.push_back(MirrorPartition { is_writable: true, ..Default::default() });
         }
         self.index_replicas(TopicPartition::new(id, number), &replicas);
+    }
+
+    /// Takes over the links and mirrors of a newer checkpoint, whose topics and partitions the image has adopted.
+    ///
+    /// A survivor that has missed a reversal's cut may still have the tail. Its mirror then stops, and asks for consent
+    /// again. A cut at once would leave the log below its recovered end.
+    pub fn adopt_mirrors(&mut self, saved: &Mirrors) {
+        let revision = self.mirrors.revision.max(saved.revision).saturating_add(1);
+        let known =
+            std::mem::replace(&mut self.mirrors, Mirrors { revision, topics: Default::default(), ..saved.clone() });
+        for (topic, mut mirror) in saved.topics.clone() {
+            if self.topic(topic).is_none_or(|it| it.partitions.len() != mirror.partitions.len()) {
+                continue;
+            }
+            for (number, partition) in (0..).zip(Arc::make_mut(&mut mirror).partitions.iter_mut()) {
+                let id = TopicPartition::new(topic, number);
+                let is_missed = known.partition(id).and_then(|it| it.reversal) != partition.reversal;
+                let Some(cut) = partition.reversal.as_mut().filter(|it| is_missed && it.cuts_tail) else { continue };
+                cut.cuts_tail = false;
+                self.note_fork(id, cut.epoch, Some(cut.common_end));
+                if let Some(seal) = &mut partition.seal {
+                    seal.end = seal.end.min(cut.common_end);
+                }
+            }
+            self.mirrors.topics.insert(topic, mirror);
+        }
     }
 
     /// Marks a group whose progress may be missing, and adds it if only a checkpoint knows it. Needs level 6.

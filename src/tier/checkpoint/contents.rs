@@ -103,6 +103,11 @@ impl SavedTopic {
         }
     }
 
+    /// Whether neither a recovery nor a restore creates the topic, because a link must copy all of it again.
+    pub fn is_left_to_link(&self) -> bool {
+        self.is_mirror && !self.has_tiered_records()
+    }
+
     pub fn has_tiered_records(&self) -> bool {
         self.partitions.iter().any(|partition| partition.tiered.is_some_and(|tiered| tiered.stored.is_some()))
     }

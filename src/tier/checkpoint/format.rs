@@ -14,6 +14,7 @@ use super::supplement::Supplement;
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi;
 use highwater_ids::{ClusterId, RaftIndex};
+use highwater_metadata::image::mirrors::Mirrors;
 use highwater_metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
 use std::io::{self, BufReader, BufWriter, Read};
 use uuid::Uuid;
@@ -55,6 +56,10 @@ impl Checkpoint {
 
     pub fn next_schema_id(&self) -> Option<i32> {
         self.supplement.as_ref()?.next_schema_id
+    }
+
+    pub fn mirrors(&self) -> Option<&Mirrors> {
+        self.supplement.as_ref()?.mirrors.as_ref()
     }
 
     pub fn encode(&self) -> Result<Vec<Bytes>, CheckpointError> {

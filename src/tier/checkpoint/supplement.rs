@@ -6,7 +6,8 @@ use super::schemas::SchemasObject;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{Change, Definition, Effect};
 use highwater_config::{acl, coordinator, general, tier, topic, transaction};
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::image::mirrors::Mirrors;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -48,6 +49,25 @@ pub struct Supplement {
     /// `None` below the feature level of the registry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_schema_id: Option<i32>,
+    /// The ends just after `offsets_ms` of the logs that had records and did not upload. `None` if they are unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub untiered_ends: Option<Vec<(TopicPartition, LogEnd)>>,
+    /// `None` if the cluster never had a link, or if release 0.5 wrote the checkpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirrors: Option<Mirrors>,
+}
+
+/// The end of a replica's log. A log has all committed records of a log with a lower end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The leader epoch of the last record.
+    pub last_epoch: LeaderEpoch,
+    pub offset: Offset,
+}
+
+impl LogEnd {
+    /// The end of a log whose leader did not respond.
+    pub const UNKNOWN: LogEnd = LogEnd { last_epoch: LeaderEpoch(i32::MAX), offset: Offset(i64::MAX) };
 }
 
 /// The ways in which a restore can find out whether the checkpoint's owner still runs.
