@@ -188,6 +188,15 @@ impl LocalPartitions {
         self.registry.opening.load(Ordering::Relaxed)
     }
 
+    /// Notes that a follower has asked for a partition that is not open here. That follower may be able to lead it.
+    pub fn follower_missed(&self, broker: BrokerId, id: TopicPartition) {
+        let image = self.registry.node.image.load();
+        let is_eligible = image.partition(id).is_some_and(|it| it.isr.contains(&broker) || it.elr.contains(&broker));
+        if is_eligible && self.registry.retried_opens.lock().contains(&id) {
+            self.registry.fetched_unopened.lock().insert(id);
+        }
+    }
+
     /// Notes that this follower fetched. The fetch shows that all partitions of the follower's session are alive, even
     /// those that it does not mention. The replica listener calls this for each follower fetch.
     pub fn follower_seen(&self, broker: BrokerId) {

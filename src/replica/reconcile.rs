@@ -318,6 +318,8 @@ impl Reconciler {
         }
         self.open(to_open);
         if self.image.allows(Feature::Resignations) {
+            let is_fetched = |id| self.registry.fetched_unopened.lock().remove(&id);
+            led.retain(|it| self.failed.resigns(it.partition, is_fetched(it.partition), clock::now()));
             self.reports.spawn(resign(self.registry.clone(), led));
         } else {
             reports.extend(led);
@@ -407,6 +409,7 @@ impl Reconciler {
         let offline = self.failed.ids().filter(|id| self.registry.folders.is_replica_offline(*id)).count();
         self.registry.failed_opens.store(self.failed.len() - offline, Ordering::Relaxed);
         *self.registry.retried_opens.lock() = self.failed.retried().collect();
+        self.registry.fetched_unopened.lock().retain(|id| self.failed.contains(*id));
     }
 
     async fn update_readiness(&mut self) {

@@ -46,6 +46,8 @@ pub(super) struct PartitionRegistry {
     pub failed_opens: AtomicUsize,
     /// Those of them that are tried again, because their error passes.
     pub retried_opens: Mutex<BTreeSet<TopicPartition>>,
+    /// Those of the retried logs for which an eligible follower has asked.
+    pub fetched_unopened: Mutex<BTreeSet<TopicPartition>>,
     /// How many logs wait to be opened, or are being opened.
     pub opening: AtomicUsize,
     /// Held while the high watermarks are stored, because a stop may overtake the periodic checkpoint.
@@ -87,6 +89,7 @@ impl PartitionRegistry {
             previous_high_watermarks: Mutex::default(),
             failed_opens: AtomicUsize::new(0),
             retried_opens: Mutex::default(),
+            fetched_unopened: Mutex::default(),
             opening: AtomicUsize::new(0),
             storing: Mutex::default(),
             shards: Default::default(),

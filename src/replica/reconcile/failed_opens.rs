@@ -30,6 +30,7 @@ struct Failed {
     due: Due,
     at: Instant,
     turns: u32,
+    resigned_at: Option<Instant>,
 }
 
 /// Bound: the partitions assigned here.
@@ -41,9 +42,9 @@ impl FailedOpens {
     pub(crate) fn note(&mut self, id: TopicPartition, is_transient: bool, now: Instant) -> u32 {
         let due = if is_transient { Due::Open } else { Due::Report };
         let first = if is_transient { now + PAUSE_MIN } else { now };
-        let failed = self.0.entry(id).or_insert(Failed { due, at: first, turns: 0 });
+        let failed = self.0.entry(id).or_insert(Failed { due, at: first, turns: 0, resigned_at: None });
         if failed.due != due {
-            *failed = Failed { due, at: first, turns: 0 };
+            *failed = Failed { due, at: first, turns: 0, resigned_at: None };
         }
         // The attempt may have taken longer than the pause.
         failed.at = failed.at.max(first);
@@ -68,6 +69,17 @@ impl FailedOpens {
             failed.at = now;
             true
         })
+    }
+
+    /// Decides whether this broker gives up the lead now. `is_fetched` says that an eligible replica has shown with a
+    /// fetch that its log is open. Without that, the lead may only circle among replicas that cannot serve.
+    pub(crate) fn resigns(&mut self, id: TopicPartition, is_fetched: bool, now: Instant) -> bool {
+        let Some(failed) = self.0.get_mut(&id) else { return false };
+        let is_due = is_fetched || failed.resigned_at.is_none_or(|at| now >= at + REPORT_PAUSE_MAX);
+        if is_due {
+            failed.resigned_at = Some(now);
+        }
+        is_due
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = TopicPartition> {
@@ -106,6 +118,16 @@ mod tests {
     use super::*;
     use highwater_platform::clock;
     use uuid::Uuid;
+
+    #[test]
+    fn a_leader_resigns_again_only_for_a_fetch_or_after_a_minute() {
+        let id = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
+        let (mut failed, start) = (FailedOpens::default(), clock::now());
+        failed.note(id, true, start);
+        let resigns = [(1, false), (6, false), (11, true), (70, false), (71, false)]
+            .map(|(seconds, is_fetched)| failed.resigns(id, is_fetched, start + Duration::from_secs(seconds)));
+        assert_eq!(resigns, [true, false, true, false, true]);
+    }
 
     #[test]
     fn logs_with_passing_errors_are_opened_again_and_others_are_reported() {

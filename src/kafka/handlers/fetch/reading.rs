@@ -174,7 +174,13 @@ impl<'a> Reading<'a> {
             return Err(missing_partition(Code::UnknownTopicOrPartition));
         }
         let id = TopicPartition::new(topic.id, entry.partition);
-        self.context.services.local_partitions.get(id).ok_or_else(|| failure(id, &PartitionError::NotHosted))
+        let local = &self.context.services.local_partitions;
+        local.get(id).ok_or_else(|| {
+            if let Fetcher::Follower { broker, .. } = self.fetcher {
+                local.follower_missed(broker, id);
+            }
+            failure(id, &PartitionError::NotHosted)
+        })
     }
 
     fn request(&self, entry: &Entry, limit: Limit) -> ReadRequest {
