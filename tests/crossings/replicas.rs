@@ -251,6 +251,42 @@ fn a_group_goes_back_when_the_only_copy_has_lost_its_end() {
 }
 
 #[test]
+fn a_group_goes_back_when_the_only_copy_is_cut_above_its_stored_high_watermark() {
+    let mut story = Story::new("cut-end", 1, &[]);
+    story.write(0..6);
+    story.commit("g", 6);
+    story.0.stop(1);
+    story.damage(1, "t", 5, 3);
+    fs::remove_file(story.0.data(1).join("partitions/high-watermarks")).unwrap();
+    for name in ["checkpoint", "recovery-point"] {
+        let _ = fs::remove_file(story.segment(1, "t").with_file_name(name));
+    }
+    story.0.start(1, Under::Shim);
+    story.write(5..10);
+    assert_eq!(wait_for("the offset", DEADLINE, || story.committed("g")), Offset::Offset(5));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_follower_gets_past_a_batch_that_is_given_up() {
+    let mut story = Story::new("given-up", 3, &["min.insync.replicas=1", "unclean.leader.election.enable=true"]);
+    story.write(0..3);
+    let (leader, follower) = story.pair("t");
+    story.0.stop(follower);
+    story.write(1_000_000..1_000_001);
+    story.write(3..6);
+    story.0.stop(leader);
+    story.damage(leader, "t", 3, 3);
+    story.0.start(leader, Under::Shim);
+    story.wait_alone("t", leader);
+    story.0.start(follower, Under::Shim);
+    story.pair("t");
+    story.0.stop(leader);
+    story.wait_alone("t", follower);
+    story.assert_has(0..6);
+}
+
+#[test]
 fn a_bad_sector_in_an_index_stops_neither_reads_nor_writes() {
     let mut story = Story::new("bad-index", 1, &["index.interval.bytes=1", "segment.index.bytes=72"]);
     story.write(0..10);

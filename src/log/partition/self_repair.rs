@@ -5,6 +5,7 @@ use crate::damage::Damage;
 use crate::error::ReadError;
 use crate::segment::batch_check::{FileWindow, check_for_repair};
 use crate::segment::flipped_bit;
+use crate::segment::rebuild::MARKER_BYTES;
 use crate::segment::scan::next_good_batch;
 use bytes::Bytes;
 use highwater_ids::*;
@@ -52,6 +53,23 @@ impl PartitionLog {
         self.write_patch(&file, &[correction.byte], correction.position)?;
         self.end_repair();
         Ok(true)
+    }
+
+    /// Whether the damage is known to be one batch of records. Any other may hide the marker of a transaction.
+    pub fn is_damage_in_records(&self) -> Result<bool, ReadError> {
+        let Some(damage) = self.damage().filter(|it| !it.is_cut()) else { return Ok(false) };
+        let (index, position) = self.patch_planner().place_of_damage(damage.from)?;
+        let file = self.segments[index].log.get()?;
+        let window = &mut FileWindow::new(&file, self.segments[index].size());
+        let Some(header) = window.header_at(position)? else { return Ok(false) };
+        // The bit that tells a marker may be among the wrong ones.
+        let looks_like_marker = header.size() == MARKER_BYTES && header.has_producer() && header.base_sequence < 0;
+        if header.is_control() || looks_like_marker || header.end_offset() != damage.to {
+            return Ok(false);
+        }
+        let after = position + header.size() as u64;
+        let next = self.segments.place_behind(damage.to);
+        Ok(after == window.length() || (after < window.length() && check_for_repair(window, after, next)?.is_ok()))
     }
 
     /// Gives up the damaged records up to the next good batch, and returns their offsets. A batch that readers skip
@@ -108,7 +126,7 @@ fn blank(offsets: &Range<Offset>, epoch: LeaderEpoch, size: usize) -> Option<Byt
     // Both lengths take four bytes whatever their values are, so that the batch can have any size from that of a marker.
     let length =
         |bytes: usize| [0, 7, 14, 21].map(|shift| ((2 * bytes) >> shift) as u8 | if shift < 21 { 0x80 } else { 0 });
-    let value_bytes = size.checked_sub(HEADER_BYTES + 17)?;
+    let value_bytes = size.checked_sub(MARKER_BYTES)?;
     let mut builder = BatchBuilder::new().base_offset(offsets.start).leader_epoch(epoch).control();
     builder.append(-1, Some(&BLANK_KEY), None, &[]);
     let header = BatchHeader::parse(&builder.build().ok()?).ok()?;

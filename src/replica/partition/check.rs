@@ -2,9 +2,11 @@
 //! them.
 
 use super::Partition;
+use super::repair::Expendable;
 use super::state::PartitionState;
 use super::state::actions::PendingActions;
 use super::suspicion::SuspectRange;
+use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_ids::*;
 use highwater_log::damage::Damage;
 use highwater_log::partition::log::PartitionLog;
@@ -156,8 +158,15 @@ impl Partition {
             if is_refused {
                 let leads = state.role.is_leader();
                 state.repair(self, actions, |repair| repair.go_on_alone(leads, others));
-                if leads && is_internal(&self.topic) && image.allows(Feature::BlankBatches) {
-                    state.repair(self, actions, |repair| repair.give_up_lost_state());
+                // A bucket or a mirror's source may still have the records.
+                let is_last = state.tier.is_none() && state.mirror.is_none();
+                let expendable = match image.allows(Feature::BlankBatches) {
+                    true if is_internal(&self.topic) => Expendable::Anything,
+                    true if is_last && image.configs.is_on(&self.topic, UNCLEAN_LEADER_ELECTION) => Expendable::Records,
+                    _ => Expendable::Nothing,
+                };
+                if leads {
+                    state.repair(self, actions, |repair| repair.correct_or_give_up(expendable));
                 }
             } else if answer.is_ok() {
                 state.integrity.release_ready();

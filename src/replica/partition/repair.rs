@@ -41,6 +41,16 @@ pub(super) struct Repair<'a> {
     pub actions: &'a mut PendingActions,
 }
 
+/// The damage that a leader may overwrite once no replica can repair it.
+#[derive(Clone, Copy)]
+pub(super) enum Expendable {
+    Nothing,
+    /// No markers, because a new replica would then give a transaction the outcome of the next one.
+    Records,
+    /// For internal topics, which nobody can purge.
+    Anything,
+}
+
 impl Repair<'_> {
     /// Returns whether this replica may lead in the epoch `newest`. The image must already know of everything that this
     /// node did before.
@@ -142,19 +152,24 @@ impl Repair<'_> {
         integrity.release_ready();
     }
 
-    /// Overwrites damaged records of an internal topic that no replica has. Nobody can purge such a topic, and its
-    /// followers would never get past the damage.
-    pub(crate) fn give_up_lost_state(mut self) {
+    /// Corrects damage that no replica can repair, or else overwrites it if it is `expendable`. Followers would never
+    /// get past it.
+    pub(crate) fn correct_or_give_up(mut self, expendable: Expendable) {
         if !self.integrity.is_beyond_repair() || self.correct_flipped_bit() {
             return;
+        }
+        match expendable {
+            Expendable::Anything => {}
+            Expendable::Records if matches!(self.log.is_damage_in_records(), Ok(true)) => {}
+            Expendable::Records | Expendable::Nothing => return,
         }
         let partition = self.partition;
         match self.log.blank_damage() {
             Ok(Some(lost)) => {
                 logging::error!(
                     ?partition, from = %lost.start, to = %lost.end,
-                    "gave up damaged records of a coordinator, because no replica has intact copies; check the offsets \
-                     of your groups"
+                    "gave up damaged records, because no replica has intact copies; readers skip them; if the topic is \
+                     internal, check the offsets of your groups"
                 );
                 self.actions.flush = true;
             }

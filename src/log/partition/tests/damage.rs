@@ -513,6 +513,7 @@ fn damage_without_another_copy_is_corrected_or_blanked() {
         spoil(&path, byte);
         log.note_damage(pass(&log, 1 << 20).unwrap());
         assert!(!log.correct_flipped_bit().unwrap());
+        assert_eq!(log.is_damage_in_records().unwrap(), byte == 70);
         assert_eq!(log.blank_damage().unwrap(), Some(from..from + 2));
         assert_eq!((log.damage(), pass(&log, 1 << 20)), (None, None));
         let blank = log.reader().read(from, 1, ALL, true).unwrap().bytes;
