@@ -132,7 +132,8 @@ fn obstacle(share: &SharePartition, state: &mut PartitionState, fetch: &Fetch) -
     let member = &fetch.claim.member;
     if state.machine.has_stranded(member) {
         // A locked record whose key is unknown stops the whole partition.
-        let gone_end = if state.key_problem.is_some() { state.machine.end() } else { share.source.status().log_start };
+        let is_stopped = state.key_problem.is_some() && state.machine.unread_keys().is_some();
+        let gone_end = if is_stopped { state.machine.end() } else { share.source.status().log_start };
         state.machine.end_stranded(member, Offset::ZERO..gone_end, &state.rules, state.used_at);
     }
     share.follow_log(state)?;

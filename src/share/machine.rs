@@ -48,6 +48,8 @@ pub(crate) struct Machine {
     order: Order,
     /// No lock expires before this time.
     next_expiry: Option<Instant>,
+    /// The time from which this leader renews no inherited locks.
+    renewals_end: Option<Instant>,
     extras: ShareExtras,
     /// Picks the jitter of each back-off.
     seed: u64,

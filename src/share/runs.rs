@@ -35,6 +35,8 @@ pub(crate) enum LockSession {
     /// The session is lost, although the partition has kept its leader.
     Broken,
     OfFormerLeader,
+    /// The session is lost, and no other can deliver the record again. Its job may still run.
+    Expiring,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -256,3 +256,19 @@ fn an_acknowledgement_for_a_former_leader_is_no_invalid_request() {
     assert_eq!(after.take(1), [(0, 1)]);
     assert_eq!(after.acknowledge(&[(2, 2, &[ACCEPT])]), Err(kafka_protocol::ResponseError::InvalidRecordState));
 }
+
+#[test]
+fn a_broken_connection_on_the_last_delivery_keeps_the_key_locked() {
+    let cluster = start_cluster("order-last", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    queue.configure("share.delivery.count.limit=2");
+    run(&cluster, "printf 'a:1\\na:2\\nb:1\\n' | highwater produce jobs -k :");
+    for delivery in [(0, 1), (0, 2), (2, 1)] {
+        assert_eq!(Member::join(&queue, "worker").take(1), [delivery]);
+    }
+    let mut other = Member::join(&queue, "other");
+    other.assert_gets_nothing();
+    queue.configure("share.record.lock.duration.ms=3000");
+    assert_eq!(other.take(1), [(1, 1)]);
+}

@@ -46,7 +46,7 @@ impl Machine {
         let too_long = self.runs.held().filter(|run| run.locked_until() > Some(now + rules.lock_duration));
         for mut run in Vec::from_iter(too_long.cloned()) {
             if let State::Acquired { member, until, session, .. } = &mut run.state
-                && (*session == LockSession::OfFormerLeader || !is_member(member))
+                && (matches!(session, LockSession::OfFormerLeader | LockSession::Expiring) || !is_member(member))
             {
                 *until = now + rules.lock_duration;
                 self.runs.take(run.offsets.clone(), |_| true);

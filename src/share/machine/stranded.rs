@@ -13,10 +13,12 @@ use highwater_proto::metadata::LockHolder;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Each write repeats the holders. The locks of further ones can only expire at a new leader.
 const HOLDERS_MAX: usize = 2_000;
+/// How long a leader renews inherited locks. The client of a job that hangs may send heartbeats for ever.
+const RENEWALS_MAX: Duration = Duration::from_secs(3_600);
 
 impl Machine {
     /// Returns the members of the locks, as the leader of `epoch` stores them.
@@ -72,26 +74,34 @@ impl Machine {
 
     /// Renews locks in place of the living members that renewed them at a former leader.
     pub(crate) fn renew_stranded(&mut self, is_alive: impl Fn(&str) -> bool, rules: &Rules, now: Instant) {
+        let goes_on = now < *self.renewals_end.get_or_insert(now + RENEWALS_MAX);
         let inherited = self.runs.held().filter(|run| run.needs_renewals());
         for mut run in Vec::from_iter(inherited.cloned()) {
-            if let State::Acquired { member, until, .. } = &mut run.state
+            if let State::Acquired { member, until, is_renewed, .. } = &mut run.state
                 && is_alive(member)
             {
-                *until = (*until).max(now + rules.lock_duration);
+                (*until, *is_renewed) = ((*until).max(now + rules.lock_duration), goes_on);
                 self.runs.change(run.offsets, |_| true, &run.state);
             }
         }
     }
 
-    /// Ends the stranded locks of a member that fetches, but cannot get their records again: they have had their last
-    /// delivery, or they are `gone` from the log.
+    /// Lets the stranded locks of a member run out whose records it cannot get again: they have had their last delivery,
+    /// or they are `gone` from the log. Those that are gone with an unknown key end now, because they stop all keys.
     pub(crate) fn end_stranded(&mut self, member: &Arc<str>, gone: Range<Offset>, rules: &Rules, now: Instant) {
-        for run in Vec::from_iter(self.runs.stranded(member, Offset::ZERO).cloned()) {
+        let is_own = |run: &Run| run.stranded_with() == Some(member);
+        let lacks_keys = self.unread_keys().is_some();
+        for mut run in Vec::from_iter(self.runs.stranded(member, Offset::ZERO).cloned()) {
             let is_used_up = run.counted_deliveries() >= rules.delivery_limit;
             let within = run.offsets.start.max(gone.start)..run.offsets.end.min(gone.end);
-            for part in self.runs.take(if is_used_up { run.offsets } else { within }, |_| true) {
-                self.counts.released += part.records().unsigned_abs();
-                self.put_back(Run { delivery_count: part.counted_deliveries(), ..part }, rules, now);
+            if lacks_keys {
+                for part in self.runs.take(within, is_own) {
+                    self.counts.released += part.records().unsigned_abs();
+                    self.put_back(Run { delivery_count: part.counted_deliveries(), ..part }, rules, now);
+                }
+            } else if let State::Acquired { session, .. } = &mut run.state {
+                *session = LockSession::Expiring;
+                self.runs.change(if is_used_up { run.offsets } else { within }, is_own, &run.state);
             }
         }
     }
