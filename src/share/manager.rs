@@ -23,6 +23,7 @@ use highwater_platform::clock;
 use highwater_platform::log_limit::LogLimit;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::partition::Partition;
+use highwater_wire::share::OPEN_SESSION;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +104,15 @@ impl Shares {
         key: &SessionKey,
         update: &SessionUpdate<'_>,
     ) -> Result<Vec<TopicPartition>, SessionError> {
-        let updated = self.0.sessions.lock().fetch(key, update);
+        let mut sessions = self.0.sessions.lock();
+        let has_moved =
+            update.epoch == OPEN_SESSION && sessions.opened_by(key).is_some_and(|old| old != update.connection);
+        let updated = sessions.fetch(key, update);
+        drop(sessions);
+        // The end of the former connection will find no session whose records it could release.
+        if has_moved {
+            self.release_all(key, true);
+        }
         if updated == Err(SessionError::LimitReached) {
             self.0.usage.totals.lock().refused_sessions += 1;
             if let Some(left_out) = self.0.driver.log_limit.admit() {

@@ -1,5 +1,6 @@
 //! Many workers hold records of one partition at the same time.
 
+use super::member::Member;
 use super::queue::{Queue, start_cluster};
 use crate::support::{Finished, programs};
 
@@ -21,6 +22,16 @@ fn play(workers: i64) {
 #[test]
 fn fifty_workers_share_one_partition() {
     play(50);
+}
+
+#[test]
+fn a_worker_that_reconnects_before_its_old_connection_ends_leaves_no_lock() {
+    let cluster = start_cluster("share-reconnect", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.send(0..2);
+    let mut old = Member::join(&queue, "worker");
+    assert_eq!(old.take(1), [(0, 1)]);
+    assert_eq!(Member::join(&queue, "worker").take(1), [(0, 2)]);
 }
 
 mod variants {
