@@ -87,8 +87,8 @@ pub fn partition_mismatch(image: &Image, topic: &str, target: &str) -> Option<St
 pub fn target_without_backup(image: &Image, topic: &str, target: &str) -> Option<String> {
     (image.configs.is_uploading(topic) && !image.configs.is_uploading(target)).then(|| {
         format!(
-            "The target {target} has no backup, so {topic} keeps the delivered records until {target} deletes them, and \
-             a restore delivers them all again. Make {target} tiered too."
+            "The target {target} has no backup, so {topic} keeps the delivered records until {target} deletes them, or \
+             for a week if it has no retention. A restore delivers them all again. Make {target} tiered too."
         )
     })
 }

@@ -6,8 +6,10 @@
 use crate::transfer::{self, is_safe, settling_time};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
+use highwater_config::topic::TopicConfig;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_platform::clock;
@@ -19,6 +21,8 @@ use tokio::time::timeout;
 /// The most targets that steps have had since the last settled one. Only an operator changes the target.
 const TARGETS_MAX: usize = 8;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a schedule stands in for the backup of a target without retention. This is Kafka's default retention.
+const ONLY_BACKUP_MS_MAX: i64 = 7 * 24 * 3_600_000;
 const UNKNOWN_END: Offset = Offset(i64::MAX);
 
 #[derive(Default)]
@@ -89,7 +93,7 @@ impl Output {
         for mut mark in [self.stored.waiting.take(), aged].into_iter().flatten() {
             let is_settled = mark.steps_end <= self.stored.settled_end
                 || (self.stored.waiting.is_none()
-                    && is_mark_safe(&mut mark, peers, schedule).await
+                    && is_mark_safe(&mut mark, (peers, node), schedule).await
                     && !self.is_in_doubt(&peers.image()));
             if is_settled {
                 let is_covered = |id| mark.targets.iter().skip(1).any(|it| partition_of(&it.partition) == Some(id));
@@ -101,7 +105,7 @@ impl Output {
             }
         }
         let targets = self.targets.iter().map(|id| TargetEnd { partition: Some(key_of(*id)), end: None }).collect();
-        let mark = OutputMark { steps_end: steps_end.0, log_start: log_start.0, targets };
+        let mark = OutputMark { steps_end: steps_end.0, log_start: log_start.0, targets, time_ms: clock::wall_ms() };
         self.aging.get_or_insert((mark, now + settling_time(&peers.image(), node, target)));
         start
     }
@@ -117,13 +121,16 @@ fn epoch_of(image: &Image, id: TopicPartition) -> LeaderEpoch {
 }
 
 /// Whether each target has the mark's records in all its copies, or has deleted them. Fills in the ends that it needs.
-async fn is_mark_safe(mark: &mut OutputMark, peers: &Peers, schedule: &str) -> bool {
-    let image = peers.image();
+async fn is_mark_safe(mark: &mut OutputMark, (peers, node): (&Peers, &NodeConfig), schedule: &str) -> bool {
+    let (image, age_ms) = (peers.image(), clock::wall_ms().saturating_sub(mark.time_ms));
+    let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
     for TargetEnd { partition, end } in &mut mark.targets {
         let Some((id, topic)) = partition_of(partition).and_then(|id| Some((id, image.topic(id.topic)?))) else {
             continue;
         };
-        let is_only_backup = image.configs.is_uploading(schedule) && !image.configs.is_uploading(&topic.name);
+        let is_only_backup = image.configs.is_uploading(schedule)
+            && !image.configs.is_uploading(&topic.name)
+            && stands_in_for(&layers.topic_config(&topic.name), age_ms);
         let has_copies = |end| !is_only_backup && is_safe(&image, id, end);
         if has_copies(end.map_or(UNKNOWN_END, Offset)) {
             continue;
@@ -141,6 +148,27 @@ async fn is_mark_safe(mark: &mut OutputMark, peers: &Peers, schedule: &str) -> b
     true
 }
 
+/// Whether the schedule still keeps records of this age for a target that has no backup.
+fn stands_in_for(target: &TopicConfig, age_ms: i64) -> bool {
+    age_ms < ONLY_BACKUP_MS_MAX || (target.delete && (target.retention_ms >= 0 || target.retention_bytes >= 0))
+}
+
 async fn probe(peers: &Peers, id: TopicPartition, offset: Offset) -> Option<PartitionData> {
     timeout(PROBE_TIMEOUT, transfer::fetch(peers, id, offset, 1)).await.ok()?.ok()?.1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_that_never_deletes_holds_its_schedule_for_a_week() {
+        let mut target =
+            ConfigLayers::new(&Default::default(), &Default::default(), highwater_ids::BrokerId(1)).topic_config("t");
+        for (delete, retention_ms, waits) in [(true, i64::MAX / 2, true), (true, -1, false), (false, 1, false)] {
+            (target.delete, target.retention_ms) = (delete, retention_ms);
+            assert!(stands_in_for(&target, ONLY_BACKUP_MS_MAX - 1));
+            assert_eq!(stands_in_for(&target, ONLY_BACKUP_MS_MAX), waits);
+        }
+    }
 }
