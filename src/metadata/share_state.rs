@@ -99,6 +99,29 @@ pub fn to_steps(numbers: impl IntoIterator<Item = i64>) -> Vec<i64> {
     numbers.into_iter().map(|number| number.wrapping_sub(std::mem::replace(&mut before, number))).collect()
 }
 
+/// Shortens repetitions. A zero begins three numbers, whose others are a value and its count.
+pub fn folded<T: Copy + PartialEq + From<u16>>(numbers: &[T]) -> Vec<T> {
+    let mut short = Vec::new();
+    for same in numbers.chunk_by(T::eq).flat_map(|same| same.chunks(u16::MAX.into())) {
+        if same.len() > 3 || same[0] == T::from(0) {
+            short.extend([T::from(0), same[0], T::from(same.len() as u16)]);
+        } else {
+            short.extend_from_slice(same);
+        }
+    }
+    short
+}
+
+/// Reverses [`folded`], for up to 65,535 numbers.
+pub fn unfolded<T: Copy + Into<i64>>(short: &[T]) -> Vec<i64> {
+    let mut short = short.iter().map(|number| -> i64 { (*number).into() });
+    let runs = std::iter::from_fn(|| match short.next()? {
+        0 => Some(std::iter::repeat_n(short.next()?, usize::try_from(short.next()?).ok()?)),
+        number => Some(std::iter::repeat_n(number, 1)),
+    });
+    runs.flatten().take(u16::MAX.into()).collect()
+}
+
 pub fn from_steps(steps: &[i64]) -> impl Iterator<Item = i64> {
     steps.iter().scan(0i64, |sum, step| {
         *sum = sum.wrapping_add(*step);

@@ -4,10 +4,11 @@ use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::levels::Feature;
-use highwater_metadata::share_state::{from_steps, key_of, partition_of, to_steps};
+use highwater_metadata::share_state::{folded, from_steps, key_of, partition_of, to_steps, unfolded};
 use highwater_proto::metadata::{Receipts, ShareExtras};
 
-/// Each write of the state repeats the receipts, with about three bytes for each. The newest are kept.
+/// Each write of the state repeats the receipts. A scattered one takes a byte or two, and a run of neighbours about
+/// ten in all. The newest are kept.
 const RECEIPTS_MAX: usize = 4_000;
 
 /// The positions just behind a dead record and its letter, or behind a letter and its copy.
@@ -48,11 +49,12 @@ pub(crate) fn decode(stored: &[Receipts]) -> Vec<Receipt> {
     let mut all = Vec::new();
     for one in stored {
         let Some((source, target)) = partition_of(&one.source).zip(partition_of(&one.target)) else { continue };
-        let ends = from_steps(&one.source_ends).zip(from_steps(&one.target_ends));
-        all.extend(ends.zip(&one.delivery_counts).map(|((source_end, target_end), count)| Receipt {
+        let (source_ends, target_ends) = (unfolded(&one.source_ends), unfolded(&one.target_ends));
+        let ends = from_steps(&source_ends).zip(from_steps(&target_ends));
+        all.extend(ends.zip(unfolded(&one.delivery_counts)).map(|((source_end, target_end), count)| Receipt {
             source: position(source, one.source_epoch, source_end),
             target: position(target, one.target_epoch, target_end),
-            delivery_count: i16::try_from(*count).unwrap_or(i16::MAX),
+            delivery_count: i16::try_from(count).unwrap_or(i16::MAX),
         }));
     }
     all
@@ -65,9 +67,38 @@ pub(crate) fn encode(all: &[Receipt]) -> Vec<Receipts> {
         source_epoch: alike[0].source.epoch.0,
         target: Some(key_of(alike[0].target.partition)),
         target_epoch: alike[0].target.epoch.0,
-        source_ends: to_steps(alike.iter().map(|it| it.source.offset.0)),
-        target_ends: to_steps(alike.iter().map(|it| it.target.offset.0)),
-        delivery_counts: alike.iter().map(|it| it.delivery_count.into()).collect(),
+        source_ends: folded(&to_steps(alike.iter().map(|it| it.source.offset.0))),
+        target_ends: folded(&to_steps(alike.iter().map(|it| it.target.offset.0))),
+        delivery_counts: folded(&Vec::from_iter(alike.iter().map(|it| i32::from(it.delivery_count)))),
     });
     stored.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_ids::TopicId;
+    use proptest::prelude::*;
+    use prost::Message;
+
+    fn receipt((source, target, delivery_count): (i64, i64, i16)) -> Receipt {
+        let partition = TopicPartition::new(TopicId::default(), 0);
+        let at = |end| Position { partition, epoch: LeaderEpoch(0), offset: Offset(end) };
+        Receipt { source: at(source), target: at(target), delivery_count }
+    }
+
+    #[test]
+    fn a_flood_of_letters_takes_few_bytes() {
+        let all = Vec::from_iter((0..4_000).map(|number| receipt((900 + number, 7 + number, 5))));
+        assert!(encode(&all)[0].encoded_len() < 100);
+        assert_eq!(decode(&encode(&all)), all);
+    }
+
+    proptest! {
+        #[test]
+        fn receipts_survive_their_encoding(all in prop::collection::vec((0..3i64, 0..3i64, 0..2i16), 0..60)) {
+            let all = Vec::from_iter(all.into_iter().map(receipt));
+            prop_assert_eq!(decode(&encode(&all)), all);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use crate::history::{Continuity, Position};
 use crate::image::Image;
 use crate::levels::Feature;
-use crate::share_state::{from_steps, partition_of};
+use crate::share_state::{from_steps, partition_of, unfolded};
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_proto::admin::Redrive;
 use highwater_proto::metadata::{
@@ -86,7 +86,7 @@ pub fn epoch_of(letters: &Option<PartitionKey>, image: &Image) -> i32 {
 pub fn has_lost_output(extras: &ShareExtras, image: &Image) -> bool {
     extras.receipts.iter().any(|receipts| {
         let Some(partition) = partition_of(&receipts.target) else { return false };
-        let offset = Offset(from_steps(&receipts.target_ends).fold(0, i64::max));
+        let offset = Offset(from_steps(&unfolded(&receipts.target_ends)).fold(0, i64::max));
         let end = Position { partition, epoch: LeaderEpoch(receipts.target_epoch), offset };
         matches!(image.continuity(end), Continuity::PartsAt(_))
     })
