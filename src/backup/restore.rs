@@ -1,6 +1,7 @@
 //! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
 //! one.
 
+mod letters;
 pub(crate) mod offsets;
 mod owner;
 pub(crate) mod plan;
@@ -88,6 +89,7 @@ async fn prepare(
     if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
         restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
     }
+    let lost_letters = letters::set_back(&mut contents, request.newest_offsets);
     let secrets = open_secrets(bucket, &source, request).await;
     let plan = Plan::of(cluster, &source.checkpoint, contents, secrets.as_ref().ok(), request, progress).await?;
     let schemas = SavedSchemas::read(bucket, &source).await?;
@@ -102,6 +104,7 @@ async fn prepare(
         .and(schemas.check(&image, request).await);
     let secrets = secrets.unwrap_or_default();
     let mut summary = summary::of_cluster(bucket.store().url(), &source, &plan, &secrets, &image, request);
+    summary.warnings.extend(lost_letters);
     summary.schema_versions = schemas.state.version_count() as u64;
     summary.warnings.extend(schemas.damage.iter().map(|damage| format!("the schemas are lost, because {damage}")));
     if !request.read_only && source.newest.owner != image.cluster_id {

@@ -172,6 +172,29 @@ fn lost_copies_of_a_redrive_are_appended_again() {
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_restore_passes_no_dead_record_whose_letter_has_no_backup() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = start_tiered("letters-lost", bucket.path());
+    lost.create_topic("jobs", 1, 1, &[TIERED]);
+    run(&lost, "seq 3 | highwater produce jobs");
+    for (group, configs) in [("bare", &[ACCEPTS_LETTERS][..]), ("saved", &[ACCEPTS_LETTERS, TIERED][..])] {
+        lost.create_topic(&format!("dlq.{group}"), 1, 1, configs);
+        configure(&lost, group, &format!("errors.deadletterqueue.topic.name=dlq.{group}"));
+        records(&lost, &format!("jobs --share {group} --max 2 --ack reject"));
+        wait_described(&lost, group, "the start has passed the dead records", |it| {
+            it["partitions"][0]["committed"] == 2
+        });
+    }
+    run(&lost, "highwater tier sync");
+    lost.kill(1);
+    let cluster = start_tiered("letters-restored", bucket.path());
+    wait_for_success(&cluster, "highwater cluster restore --yes");
+    let next = |group| run(&cluster, &format!("highwater consume jobs --share {group} --max 1"));
+    assert_eq!(["bare", "saved"].map(next), ["1\n", "3\n"]);
+}
+
+#[test]
 fn skipped_letters_can_be_revived_after_later_ones() {
     let cluster = Cluster::start("letters-skipped", 1, &[&SETTINGS[..], &[NO_DELAY]].concat());
     cluster.create_topic("jobs", 1, 1, &[]);
