@@ -163,6 +163,11 @@ fn a_job_and_a_target_need_the_callers_permissions() {
     assert_eq!(create(), kafka_protocol::ResponseError::TopicAuthorizationFailed.code());
     run("highwater acl add alice may write topic jobs");
     assert_eq!(create(), 0);
+    // The readers of the target would get this schema.
+    run(r#"highwater topic delete later --yes; echo '"long"' | highwater schema register later-value - --format avro"#);
+    assert_eq!(create(), kafka_protocol::ResponseError::TopicAuthorizationFailed.code());
+    run("highwater acl add alice may read topic later");
+    assert_eq!(create(), 0);
 }
 
 #[test]

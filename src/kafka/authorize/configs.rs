@@ -5,7 +5,8 @@ use super::verdict::{Authorize, Verdict, denial, take_denied};
 use crate::errors::Code;
 use crate::handlers::configs::resource::{GROUP, TOPIC};
 use highwater_config::schedule::TARGET;
-use highwater_metadata::access::acl::Operation::{AlterConfigs, DescribeConfigs, Write};
+use highwater_metadata::access::acl::Operation::{AlterConfigs, Describe, DescribeConfigs, Write};
+use highwater_registry::names::topic_of;
 use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::*;
 
@@ -19,11 +20,17 @@ fn resource(resource_type: i8, name: &str) -> Resource<'_> {
 }
 
 /// Brokers write a schedule topic's records to its target without ACLs, so naming a target needs Write on it.
-pub(super) fn require_target(rights: &Rights<'_>, config: &str, value: Option<&str>) -> Result<(), Code> {
-    match value.map(str::trim).filter(|target| config == TARGET.name() && !target.is_empty()) {
-        Some(target) => rights.require(Write, Resource::Topic(target)),
-        None => Ok(()),
-    }
+/// The target's readers get the schemas of the `topic`, so the client must be allowed to read those that exist.
+pub(super) fn require_target(rights: &Rights<'_>, topic: &str, config: &str, value: Option<&str>) -> Result<(), Code> {
+    let Some(target) = value.map(str::trim).filter(|target| config == TARGET.name() && !target.is_empty()) else {
+        return Ok(());
+    };
+    rights.require(Write, Resource::Topic(target))?;
+    let image = rights.context.services.quorum.image();
+    let opens_schemas = !rights.sees_topic(topic)
+        && image.schedule_target(topic) != Some(target)
+        && image.schemas.subjects.keys().any(|subject| topic_of(subject) == Some(topic));
+    if opens_schemas { rights.require(Describe, Resource::Topic(topic)) } else { Ok(()) }
 }
 
 impl Authorize for DescribeConfigsRequest {
@@ -49,10 +56,9 @@ impl Authorize for AlterConfigsRequest {
             &mut self.resources,
             |asked| {
                 rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name))?;
-                asked
-                    .configs
-                    .iter()
-                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+                asked.configs.iter().try_for_each(|config| {
+                    require_target(rights, &asked.resource_name, &config.name, config.value.as_deref())
+                })
             },
             |asked, code| {
                 alter_configs_response::AlterConfigsResourceResponse::default()
@@ -72,10 +78,9 @@ impl Authorize for IncrementalAlterConfigsRequest {
             &mut self.resources,
             |asked| {
                 rights.require(AlterConfigs, resource(asked.resource_type, &asked.resource_name))?;
-                asked
-                    .configs
-                    .iter()
-                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+                asked.configs.iter().try_for_each(|config| {
+                    require_target(rights, &asked.resource_name, &config.name, config.value.as_deref())
+                })
             },
             |asked, code| {
                 incremental_alter_configs_response::AlterConfigsResourceResponse::default()

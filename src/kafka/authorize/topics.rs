@@ -79,7 +79,7 @@ impl Authorize for CreateTopicsRequest {
                 topic
                     .configs
                     .iter()
-                    .try_for_each(|config| require_target(rights, &config.name, config.value.as_deref()))
+                    .try_for_each(|config| require_target(rights, &topic.name, &config.name, config.value.as_deref()))
             },
             |topic, code| {
                 CreatableTopicResult::default()

@@ -47,7 +47,9 @@ impl Image {
         let own = self.configs.own(resource);
         match resource {
             ConfigResource::Topic(name) => {
-                BTreeSet::from_iter(self.schedule_target(name).map(|to| (name.as_str(), to)))
+                // A schedule delivers nothing to another schedule that has taken the name of its target.
+                let target = self.schedule_target(name).filter(|to| self.schedule_target(to).is_none());
+                BTreeSet::from_iter(target.map(|to| (name.as_str(), to)))
             }
             ConfigResource::Group(name) if DEAD_LETTER_COPY.stored_or_default(own) => {
                 let target = own(DEAD_LETTER_TOPIC.name()).filter(|topic| self.configs.accepts_dead_letters(topic));
