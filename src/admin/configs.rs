@@ -17,7 +17,7 @@ use highwater_metadata::intent::Intent;
 use highwater_metadata::losses::{LOSSES_WAIT, LossyChange};
 use highwater_proto::admin::configs_server::Configs;
 use highwater_proto::admin::{
-    AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse,
+    AlterConfigsRequest, AlterConfigsResponse, ConfigEntry, ListConfigsRequest, ListConfigsResponse, LossKind,
 };
 use highwater_proto::rpc;
 use highwater_text::words::named;
@@ -75,7 +75,9 @@ impl Configs for ConfigsService {
         }
         let mut response = altering.await?;
         let losses = self.losses.find_one(LossyChange::Configs(change), LOSSES_WAIT).await;
-        response.get_mut().losses = losses.into_iter().map(|loss| loss.description).collect();
+        // The command line of release 0.5 asks before each loss in this list.
+        let losses = losses.into_iter().filter(|loss| loss.kind() != LossKind::RetentionElsewhere);
+        response.get_mut().losses = losses.map(|loss| loss.description).collect();
         Ok(response)
     }
 }

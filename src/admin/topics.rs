@@ -117,8 +117,8 @@ impl Topics for TopicsService {
             let refused = RefusedItems(results.iter().filter(|result| result.refused.is_some()).count());
             Ok(refused.with(proto::PurgeTopicResponse { results }))
         };
-        // The node that forwards the call has noted the losses.
-        if request.forwarded { purging.await } else { self.losses.noting(noted, change, purging).await }
+        // Any caller can set `forwarded`, so the leader notes the losses of its partitions too.
+        self.losses.noting(noted, change, purging).await
     }
 
     async fn elect_leaders(&self, request: Request<ElectLeadersRequest>) -> Reply<ElectLeadersResponse> {

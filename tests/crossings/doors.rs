@@ -101,6 +101,10 @@ fn every_door_logs_and_audits_the_jobs_that_it_deletes() {
     check(51, "Kafka/DeleteRecords", &|topic| assert_eq!(doors.kafka_purge(topic), None));
     check(52, "Topics/Delete", &|topic| assert_eq!(doors.grpc_delete(topic), None));
     check(53, "Topics/Purge", &|topic| assert_eq!(doors.grpc_purge(topic), None));
+    check(55, "Topics/Purge", &|topic| {
+        let request = PurgeTopicRequest { name: topic.into(), forwarded: true, ..Default::default() };
+        doors.runtime.block_on(doors.grpc.clone().purge(request)).unwrap();
+    });
     check(54, "Topics/Delete", &|topic| {
         doors.shell.play(&[
             (&format!("highwater topic delete {topic} --dry-run"), "54 scheduled records"),
@@ -120,6 +124,17 @@ fn every_door_logs_and_audits_the_jobs_that_it_deletes() {
     ]);
     doors.kafka_replace_configs("jobs", &[("max.message.bytes", "5000")]);
     doors.shell.play(&[("~grep Kafka/AlterConfigs $AUDIT", "retention.ms=604800000 deletes up to 9 records")]);
+}
+
+#[test]
+fn unsetting_only_warns_of_the_retention_of_another_broker() {
+    let cluster = Cluster::start("doors-unset", 2, &[]);
+    cluster.create_topic("t", 1, 2, &["retention.bytes=-1"]);
+    let unset = format!("HIGHWATER_ADMIN={} highwater topic config unset t retention.bytes 2>&1", cluster.admin(1));
+    Shell::new(&cluster, None).play(&[
+        ("seq 3 | highwater produce t; highwater broker config set 2 log.retention.bytes=1000000", ""),
+        (&unset, "retention.bytes=1000000 deletes"),
+    ]);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::schedules;
 use highwater_admin_api::losses::{Removal, as_many_as, loss, of_schedule};
 use highwater_group::log_ends::{LogEnds, Question};
 use highwater_ids::TopicPartition;
+use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_partition::has_fixed_partitions;
 use highwater_metadata::image::retention::Retention;
 use highwater_metadata::image::topics::Topic;
@@ -25,7 +26,16 @@ pub(super) async fn count(inquiry: &Inquiry, changes: &[LossyChange]) -> Vec<Vec
     for change in changes {
         let mut losses = inquiry.removal(change).map(|removal| of_removal(inquiry, removal, &ends)).unwrap_or_default();
         if let LossyChange::Configs(change) = change {
-            let topics = inquiry.image.stricter_retentions(&inquiry.parts.config.kafka, change);
+            let (image, file) = (&inquiry.image, &inquiry.parts.config.kafka);
+            let topics = image.stricter_retentions_on(Some(inquiry.parts.me()), file, change);
+            if matches!(change.resource, ConfigResource::Topic(_)) {
+                for (topic, retention) in image.stricter_retentions(file, change) {
+                    if topics.iter().all(|(_, here)| *here != retention) {
+                        let found = of_retention(inquiry, topic, retention).await.into_iter();
+                        losses.extend(found.map(|loss| Loss { kind: LossKind::RetentionElsewhere.into(), ..loss }));
+                    }
+                }
+            }
             let others = topics.len().saturating_sub(TOPICS_MAX);
             for (topic, retention) in topics.into_iter().take(TOPICS_MAX) {
                 losses.extend(of_retention(inquiry, topic, retention).await);

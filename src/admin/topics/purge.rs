@@ -5,7 +5,7 @@ use highwater_admin_context::nodes::{CallError, CallTerms, join_each};
 use highwater_admin_context::parts::AdminParts;
 use highwater_ids::{BrokerId, Offset};
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::losses::LossyChange;
+use highwater_metadata::losses::{LOSSES_WAIT, LossyChange};
 use highwater_platform::{clock, threads};
 use highwater_proto::admin::{PurgeResult, PurgeTopicRequest};
 use highwater_proto::rpc;
@@ -16,7 +16,7 @@ use tonic::Status;
 
 /// How long a leader waits for its followers, and how long this node waits for a leader.
 const REPLICAS_WAIT: Duration = Duration::from_secs(12);
-const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(15));
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(13).saturating_add(LOSSES_WAIT));
 
 /// The caller has proven that the image is current.
 pub(crate) async fn purge(parts: &AdminParts, request: PurgeTopicRequest) -> Result<Vec<PurgeResult>, Status> {

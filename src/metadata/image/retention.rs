@@ -24,9 +24,19 @@ pub struct Retention {
 impl Image {
     /// Returns these topics, each with the rules that become stricter. `file` stands in for the files of all brokers.
     pub fn stricter_retentions(&self, file: &BrokerConfigs, change: &ConfigChange) -> Vec<(&Topic, Retention)> {
+        self.stricter_retentions_on(None, file, change)
+    }
+
+    /// Like [`Image::stricter_retentions`], but a topic's own change is judged `only` by the configs of this broker.
+    pub fn stricter_retentions_on(
+        &self,
+        only: Option<BrokerId>,
+        file: &BrokerConfigs,
+        change: &ConfigChange,
+    ) -> Vec<(&Topic, Retention)> {
         let (topics, broker) = match &change.resource {
             _ if !change.set.keys().any(|name| is_retention_config(name)) => return Vec::new(),
-            ConfigResource::Topic(name) => (Vec::from_iter(self.topic_by_name(name)), None),
+            ConfigResource::Topic(name) => (Vec::from_iter(self.topic_by_name(name)), only),
             ConfigResource::Broker(id) => (self.topics.values().collect(), Some(*id)),
             ConfigResource::BrokerDefault => (self.topics.values().collect(), Some(ANY_BROKER)),
             ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => return Vec::new(),
