@@ -21,6 +21,9 @@ use std::sync::Arc;
 
 /// A probe compares more than this many offsets, because a producer may have sent one batch to both clusters.
 const PROBE_OFFSETS: i64 = 64;
+/// The changes of leader epochs below a common end at which the logs are compared too, and the reads at each.
+const EPOCH_CHANGES_MAX: usize = 8;
+const READS_AT_EPOCH_CHANGE: usize = 8;
 /// A source sends no records while it throttles, or while it reads its bucket.
 const EMPTY_READS_MAX: usize = 20;
 
@@ -46,10 +49,7 @@ pub async fn find_common_end(
     if end < presumed.unwrap_or(ours.end) {
         source.confirm_leader(metadata, &topic, index).await?;
     }
-    let mut search = Search::new(ours.clone(), start..end, presumed);
-    while let Some(offsets) = search.next_probe() {
-        search.note(offsets.start, logs.probe(offsets).await?);
-    }
+    let search = Search::run(ours.clone(), start..end, presumed, |offsets, reads| logs.probe(offsets, reads)).await?;
     let mut offset = search.outcome();
     // Records that this cluster has delivered or purged may still be pending in the other one.
     if ours.start > start && image.schedule_target(&topic).is_some() {
@@ -74,6 +74,27 @@ struct Search {
 }
 
 impl Search {
+    /// `probe` compares some offsets, with at least the given number of reads.
+    async fn run<F: Future<Output = Result<Agreement, VerifyError>>>(
+        mut ours: Range<Offset>,
+        theirs: Range<Offset>,
+        presumed: Option<Offset>,
+        probe: impl Fn(Range<Offset>, usize) -> F,
+    ) -> Result<Search, VerifyError> {
+        loop {
+            let mut search = Search::new(ours.clone(), theirs.clone(), presumed);
+            let start = search.open.start;
+            while let Some(offsets) = search.next_probe() {
+                search.note(offsets.start, probe(offsets, 1).await?);
+            }
+            let unproven = search.presumed.unwrap_or(start).max(start)..search.equal_end.unwrap_or(start);
+            match hidden_difference(unproven, &probe).await? {
+                Some(difference) => ours.end = difference,
+                None => return Ok(search),
+            }
+        }
+    }
+
     fn new(ours: Range<Offset>, theirs: Range<Offset>, presumed: Option<Offset>) -> Search {
         let open = ours.start.max(theirs.start)..ours.end.min(theirs.end);
         let presumed = presumed.filter(|presumed| *presumed <= open.end);
@@ -109,12 +130,51 @@ impl Search {
     }
 }
 
+/// Looks for a difference that the bisection has jumped over, because both clusters got the same batches behind it.
+/// Histories part only where a log begins a leader epoch, so it reads there, and at the start of `offsets`.
+async fn hidden_difference<F: Future<Output = Result<Agreement, VerifyError>>>(
+    offsets: Range<Offset>,
+    probe: &impl Fn(Range<Offset>, usize) -> F,
+) -> Result<Option<Offset>, VerifyError> {
+    if offsets.is_empty() {
+        return Ok(None);
+    }
+    let (first, mut end) = (probe(offsets.clone(), READS_AT_EPOCH_CHANGE).await?, offsets.end);
+    if first.difference.is_some() {
+        return Ok(first.difference);
+    }
+    for _ in 0..EPOCH_CHANGES_MAX {
+        if end <= first.reached {
+            break;
+        }
+        let (mut earlier, mut change) = (offsets.start, end + -1);
+        let last = probe(change..end, 1).await?;
+        if last.difference.is_some() || last.epochs == first.epochs {
+            return Ok(last.difference);
+        }
+        while change - earlier > 1 {
+            let middle = earlier + (change - earlier) / 2;
+            match probe(middle..change, 1).await? {
+                Agreement { difference: Some(at), .. } => return Ok(Some(at)),
+                Agreement { epochs, .. } if epochs.is_none() || epochs == last.epochs => change = middle,
+                _ => earlier = middle,
+            }
+        }
+        if let Some(at) = probe(change..end, READS_AT_EPOCH_CHANGE).await?.difference {
+            return Ok(Some(at));
+        }
+        end = change;
+    }
+    Ok(None)
+}
+
 impl Verification<'_> {
     /// Reads from the start of `offsets` until it has met a difference, or enough that is equal.
-    async fn probe(&self, offsets: Range<Offset>) -> Result<Agreement, VerifyError> {
-        let mut found = Agreement { equal_end: None, difference: None, reached: offsets.start };
+    async fn probe(&self, offsets: Range<Offset>, mut reads_min: usize) -> Result<Agreement, VerifyError> {
+        let mut found = Agreement { reached: offsets.start, ..Agreement::default() };
         let is_enough = |it: &Agreement| it.equal_end.is_some() && it.reached - offsets.start > PROBE_OFFSETS;
-        while found.reached < offsets.end && found.difference.is_none() && !is_enough(&found) {
+        while found.reached < offsets.end && found.difference.is_none() && (reads_min > 0 || !is_enough(&found)) {
+            reads_min = reads_min.saturating_sub(1);
             let (memory, rest, partition) = (memory::for_probe(), found.reached..offsets.end, self.partition.clone());
             let theirs = self.read_source(rest.start, memory.bytes() / 2).await?;
             let more = blocking(move || {
@@ -122,7 +182,11 @@ impl Verification<'_> {
                 agreement(&theirs, &ours, rest).map_err(|error| SourceError::malformed(error).into())
             });
             let more = more.await?;
-            found = Agreement { equal_end: more.equal_end.or(found.equal_end), ..more };
+            found = Agreement {
+                equal_end: more.equal_end.or(found.equal_end),
+                epochs: found.epochs.or(more.epochs),
+                ..more
+            };
         }
         Ok(found)
     }
@@ -170,6 +234,8 @@ async fn blocking<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
+    use highwater_ids::LeaderEpoch;
     use proptest::prelude::*;
 
     /// Searches two logs of 1,000 single records that part at `parting`. One of them lacks the offsets `compacted`.
@@ -179,6 +245,7 @@ mod tests {
         while let Some(Range { start, end }) = search.next_probe() {
             let read = Vec::from_iter((start.0..end.0).filter(|at| !compacted.contains(at)).take(3));
             let found = Agreement {
+                epochs: None,
                 equal_end: read.iter().rfind(|at| **at < parting).map(|at| Offset(at + 1)),
                 difference: read.iter().copied().find(|at| *at >= parting).map(Offset),
                 reached: read.last().map_or(end, |at| Offset(at + 1)),
@@ -202,9 +269,27 @@ mod tests {
             while let Some(Range { start, end }) = search.next_probe() {
                 let difference = (start.0..end.0).find(|at| *at >= 100 && *at != twin).map(Offset);
                 let equal_end = Some(difference.unwrap_or(end)).filter(|end| *end > start);
-                search.note(start, Agreement { equal_end, difference, reached: end });
+                search.note(start, Agreement { equal_end, difference, reached: end, epochs: None });
             }
             assert_eq!(search.outcome(), Offset(100), "with an equal batch at {twin}");
+        }
+    }
+
+    #[test]
+    fn any_number_of_equal_batches_hides_no_difference() {
+        let all = || Offset(0)..Offset(1_000_000);
+        for (twins, presumed) in [(0, None), (300, None), (300, Some(40_000)), (0, Some(7))] {
+            let (changes, differing) = ([9_000, 40_000, 700_000], 40_000 + twins);
+            let probe = |Range { start, end }: Range<Offset>, reads: usize| {
+                let reached = end.min(start + 100 * reads as i64);
+                let difference = Some(Offset(differing)).filter(|at| (start..reached).contains(at));
+                let equal_end = Some(difference.unwrap_or(reached)).filter(|end| *end > start);
+                let epoch = LeaderEpoch(changes.partition_point(|change| *change <= start.0) as i32);
+                let epochs = equal_end.map(|_| (epoch, LeaderEpoch(0)));
+                std::future::ready(Ok(Agreement { epochs, equal_end, difference, reached }))
+            };
+            let search = Search::run(all(), all(), presumed.map(Offset), probe).now_or_never().unwrap().unwrap();
+            assert_eq!(search.outcome(), Offset(differing), "{twins} {presumed:?}");
         }
     }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-const PARTITIONS_PER_CALL: usize = 64;
+const PARTITIONS_PER_CALL: usize = 16;
 const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(120));
 
 /// Replaces the presumed ends of a plan by those that the records show. `turns` bounds the comparisons on this node.

@@ -4,7 +4,7 @@
 //! may lack records on either side. Their remaining records are compared one by one.
 
 use highwater_budget::Piece;
-use highwater_ids::Offset;
+use highwater_ids::{LeaderEpoch, Offset};
 use highwater_records::batch::{self, BatchHeader, PREFIX_BYTES};
 use highwater_records::error::RecordError;
 use highwater_records::leased;
@@ -75,8 +75,10 @@ pub fn compare(theirs: &[u8], ours: &[u8], range: Range<Offset>, is_compacted: b
 }
 
 /// The evidence that a stretch of two logs gives about their histories.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Agreement {
+    /// The leader epochs of the first equal batch, in both logs.
+    pub epochs: Option<(LeaderEpoch, LeaderEpoch)>,
     /// The end of the last batch before `difference` that both logs have.
     pub equal_end: Option<Offset>,
     pub difference: Option<Offset>,
@@ -90,7 +92,7 @@ pub(crate) fn agreement(theirs: &[u8], ours: &[u8], range: Range<Offset>) -> Res
     let (theirs, ours) = (whole_batches(theirs, range.start)?, whole_batches(ours, range.start)?);
     let reach = |side: &BTreeMap<Offset, Batch<'_>>| side.values().next_back().map(|(header, _)| header.end_offset());
     let reached = reach(&theirs).ok_or(RecordError::Empty)?.min(reach(&ours).unwrap_or(range.end));
-    let mut found = Agreement { equal_end: None, difference: None, reached };
+    let mut found = Agreement { reached, ..Agreement::default() };
     for own in ours.range(..range.end).map(|(_, own)| own).filter(|(header, _)| !header.is_empty()) {
         let (base, end, mut tally) = (own.0.base_offset, own.0.end_offset(), Tally::default());
         let earlier = theirs.range(..end).rev().map(|(_, other)| other);
@@ -102,6 +104,7 @@ pub(crate) fn agreement(theirs: &[u8], ours: &[u8], range: Range<Offset>) -> Res
         }
         if tally.records > 0 || own.0.is_control() {
             found.equal_end = Some(end);
+            found.epochs.get_or_insert((other.0.leader_epoch, own.0.leader_epoch));
         }
     }
     Ok(found)
