@@ -9,10 +9,9 @@ use highwater_group::offsets::requests::{Committed, OffsetCommit, OffsetWrite};
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::share_state::NO_START;
-use highwater_mirror::sync::groups::{GroupOffset, MirroredGroups, OffsetCopy};
+use highwater_mirror::sync::groups::{CopiedLog, GroupOffset, MirroredGroups, OffsetCopy};
 use highwater_platform::clock;
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 const STARTING: &str = "the broker is still starting";
 
@@ -35,7 +34,7 @@ impl MirroredGroups for CoordinatedGroups {
         self.quorum.image().group_coordinator(group) == Some(self.node)
     }
 
-    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Range<Offset>>> {
+    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, CopiedLog>> {
         Box::pin(async move {
             let Some(coordinator) = self.groups.get() else { return BTreeMap::new() };
             let questions = Vec::from_iter(partitions.into_iter().map(Question::of));
@@ -43,7 +42,9 @@ impl MirroredGroups for CoordinatedGroups {
                 .log_ends(questions)
                 .await
                 .into_iter()
-                .map(|(id, ends)| (id, ends.log_start..ends.log_end))
+                .map(|(id, ends)| {
+                    (id, CopiedLog { start: ends.log_start, end: ends.log_end, source_epoch: ends.source_epoch })
+                })
                 .collect()
         })
     }

@@ -70,6 +70,7 @@ fn encode_ends(ends: &LogEnds) -> proto::LogEnds {
         partition: Some(id_of(ends.partition)),
         log_start: ends.log_start.0,
         log_end: ends.log_end.0,
+        source_epoch: ends.source_epoch.map(|epoch| epoch.0),
         times: ends.times.iter().map(|time| time.map_or(-1, |ms| if ms < 0 { NO_TIMESTAMP } else { ms })).collect(),
         offsets: ends.offsets.iter().map(|offset| offset.map_or(-1, |offset| offset.0)).collect(),
     }
@@ -82,6 +83,7 @@ fn decode_ends(ends: proto::LogEnds) -> Result<LogEnds, Status> {
         partition: partition_of(&partition)?,
         log_start: Offset(ends.log_start),
         log_end: Offset(ends.log_end),
+        source_epoch: ends.source_epoch.map(LeaderEpoch),
         times: ends.times.into_iter().map(|ms| (ms != -1).then_some(ms)).collect(),
         offsets: ends.offsets.into_iter().map(|offset| some(offset).map(Offset)).collect(),
     })
@@ -158,6 +160,7 @@ mod tests {
             partition: id(),
             log_start: Offset(1),
             log_end: Offset(9),
+            source_epoch: Some(LeaderEpoch(0)),
             times: vec![Some(0), None, Some(NO_TIMESTAMP)],
             offsets: vec![None, Some(Offset(0))],
         };

@@ -275,6 +275,7 @@ mod tests {
             partition: id(partition),
             log_start: Offset(range.0),
             log_end: Offset(range.1),
+            source_epoch: None,
             times: times.to_vec(),
             offsets: Vec::new(),
         };

@@ -31,6 +31,8 @@ pub struct LogEnds {
     pub partition: TopicPartition,
     pub log_start: Offset,
     pub log_end: Offset,
+    /// In a mirror: the source's leader epoch in which its log continues this one, or −1. Release 0.5 sends none.
+    pub source_epoch: Option<LeaderEpoch>,
     /// One time for each of `times_of`, in milliseconds, as precise as a batch; `None` if no record waits there.
     /// The time is negative if the record has none. The list ends early if a search fails.
     pub times: Vec<Option<i64>>,
@@ -61,6 +63,7 @@ pub fn answer(local_partitions: &LocalPartitions, question: &Question) -> Option
         partition: question.partition,
         log_start: status.log_start,
         log_end: status.high_watermark,
+        source_epoch: partition.compared_source_epoch(status.leader_epoch),
         times: times.collect(),
         // A failed search does not mean that there is no such record, so give no answer at all.
         offsets: offsets.collect::<Result<_, highwater_replica::error::PartitionError>>().ok()?,

@@ -237,6 +237,7 @@ mod tests {
             partition: TopicPartition::new(TopicId(Uuid::nil()), 0),
             log_start: Offset(10),
             log_end: Offset(100),
+            source_epoch: None,
             times: Vec::new(),
             offsets: vec![found.map(Offset)],
         }

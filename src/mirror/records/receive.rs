@@ -102,6 +102,7 @@ impl PartitionCopy {
             work(&mut Receiver { copy: self, context, image: &image, cursor: &mut *cursor, partition, status, now_ms });
         let is_compared = matches!(cursor.phase, Phase::Copying { .. });
         self.meter.lock().is_compared = is_compared;
+        partition.note_compared(self.epoch, if is_compared { cursor.source_epoch } else { LeaderEpoch::NONE });
         if is_compared {
             cursor.compared_epoch = cursor.source_epoch;
         }

@@ -1,13 +1,12 @@
 //! Decides which offsets one group gets here, and compares the result with the source.
 
-use super::groups::{GroupOffset, GroupProgress, OffsetCopy};
+use super::groups::{CopiedLog, GroupOffset, GroupProgress, OffsetCopy};
 use super::selection::Selection;
 use super::source_groups::{ListedGroup, SourceOffsets};
-use highwater_ids::{Offset, TopicId, TopicPartition};
+use highwater_ids::{TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Link, MirrorPartition, MirrorState, MirrorTopic};
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 /// A group as the source showed it in one round.
 pub(crate) struct FetchedGroup {
@@ -51,7 +50,7 @@ impl<'a> LinkView<'a> {
         &self,
         group: &FetchedGroup,
         (released, here): (&[GroupOffset], &[GroupOffset]),
-        readable: &BTreeMap<TopicPartition, Range<Offset>>,
+        readable: &BTreeMap<TopicPartition, CopiedLog>,
     ) -> OffsetCopy {
         let chosen = |newest: &GroupOffset| {
             let range = readable.get(&self.copied_partition(newest)?)?;

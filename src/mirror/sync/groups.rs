@@ -1,9 +1,8 @@
 //! The link's view of this cluster's consumer groups. `broker` connects it to the group coordinator.
 
 use futures::future::BoxFuture;
-use highwater_ids::{Offset, TopicPartition};
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 /// A committed offset of a group, or a start offset of a share group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +25,16 @@ pub struct OffsetCopy {
     pub is_repeat: bool,
 }
 
+/// A mirror partition, as its leader reports it.
+#[derive(Clone, Copy, Debug)]
+pub struct CopiedLog {
+    pub start: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    /// The source's leader epoch in which its log continues this one. `None` from a leader of release 0.5.
+    pub source_epoch: Option<LeaderEpoch>,
+}
+
 pub trait MirroredGroups: Send + Sync + 'static {
     /// Creates the offsets topic if the cluster has none yet.
     fn prepare(&self) -> BoxFuture<'_, ()>;
@@ -33,7 +42,7 @@ pub trait MirroredGroups: Send + Sync + 'static {
     fn is_coordinated_here(&self, group: &str) -> bool;
 
     /// Asks the leaders for log starts and high watermarks. Partitions whose leaders do not respond are missing.
-    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, Range<Offset>>>;
+    fn readable(&self, partitions: Vec<TopicPartition>) -> BoxFuture<'_, BTreeMap<TopicPartition, CopiedLog>>;
 
     /// Returns the sorted offsets of a group that this broker coordinates.
     fn offsets(&self, group: &str, is_share: bool) -> Result<Vec<GroupOffset>, String>;

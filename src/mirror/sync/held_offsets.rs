@@ -58,6 +58,7 @@ struct AwaitedEnd {
 pub(super) struct PartitionEnds {
     source_stable: Option<Offset>,
     pub source: Option<Offset>,
+    /// Also unknown while the source may have other records at this copy's offsets.
     pub here: Option<Offset>,
 }
 
@@ -95,7 +96,7 @@ impl HeldOffsets {
             }
         }
         if let Some(over) = self.waiting.take_if(|waiting| waiting.partitions.is_empty()) {
-            self.released.extend(over.offsets);
+            self.release(over.offsets, &ends);
         }
 
         let (partitions, since) = (ends.keys().map(|name| (name.clone(), AwaitedEnd::default())), clock::now());
@@ -104,11 +105,19 @@ impl HeldOffsets {
         next.note(&ends);
         if next.partitions.is_empty() {
             self.waiting = None;
-            self.released.extend(next.offsets);
+            self.release(next.offsets, &ends);
         } else {
             self.waiting.get_or_insert(next);
         }
         Ok(())
+    }
+
+    /// Leaves out the offsets in partitions whose source may have forked. A group would skip the copy's records with them.
+    fn release(&mut self, offsets: OffsetsByGroup, ends: &BTreeMap<PartitionName, PartitionEnds>) {
+        for (group, mut offsets) in offsets {
+            offsets.retain(|it| ends.get(&(it.topic.clone(), it.partition)).is_none_or(|ends| ends.here.is_some()));
+            self.released.insert(group, offsets);
+        }
     }
 
     /// Releases the offsets in topics that a promotion has sealed, without a wait for other topics.
@@ -191,7 +200,13 @@ pub(super) async fn read_ends(
     for ((name, source_stable), source) in partitions.into_iter().zip(stable_ends).zip(source_ends) {
         let here = match id_of(&name) {
             Some(id) if image.mirrors.partition(id).is_some_and(MirrorPartition::has_parted) => None,
-            Some(id) => readable.get(&id).map(|range| range.end),
+            Some(id) => {
+                // The source names its end only if this epoch is still its present one.
+                let epoch = metadata.leader(&name.0, name.1).ok().filter(|_| source.is_ok()).map(|(_, epoch)| epoch);
+                let log = readable.get(&id);
+                log.filter(|it| it.source_epoch.is_none() || it.source_epoch == epoch || it.start == it.end)
+                    .map(|it| it.end)
+            }
             None => Some(Offset::ZERO),
         };
         ends.insert(name, PartitionEnds { source_stable: source_stable.ok(), source: source.ok(), here });

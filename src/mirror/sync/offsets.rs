@@ -6,18 +6,17 @@
 use super::context::SyncContext;
 use super::error::SyncError;
 use super::group_plan::{FetchedGroup, LinkView, same_partition};
-use super::groups::{GroupProgress, GroupState};
+use super::groups::{CopiedLog, GroupProgress, GroupState};
 use super::held_offsets::{HeldOffsets, OffsetsByGroup};
 use super::selection::Selection;
 use super::source_groups::{self, ListedGroup};
 use crate::source::client::Source;
 use futures::future::join_all;
-use highwater_ids::{BrokerId, Offset, TopicPartition};
+use highwater_ids::{BrokerId, TopicPartition};
 use highwater_metadata::image::mirrors::Link;
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 const WRITES_AT_ONCE: usize = 64;
@@ -212,7 +211,7 @@ impl OffsetCopier {
         context: &SyncContext,
         view: LinkView<'_>,
         group: &FetchedGroup,
-        readable: &BTreeMap<TopicPartition, Range<Offset>>,
+        readable: &BTreeMap<TopicPartition, CopiedLog>,
     ) -> Result<KnownGroup, String> {
         let ListedGroup { name, is_share, .. } = &group.listed;
         let (known, mut here) = (self.groups.get(name), context.groups.offsets(name, *is_share)?);

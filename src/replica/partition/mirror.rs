@@ -94,6 +94,21 @@ impl Partition {
         Ok(MirrorTail { end, last_batch: BatchHeader::parse(&chunk.bytes).ok() })
     }
 
+    /// Notes the source's leader epoch in which its log continues this one, or −1 while that is in doubt.
+    pub fn note_compared(&self, epoch: LeaderEpoch, source_epoch: LeaderEpoch) {
+        let compared = &mut self.state.lock().compared_epochs;
+        if epoch >= compared.0 {
+            *compared = (epoch, source_epoch);
+        }
+    }
+
+    /// Returns the source's epoch that was noted in `epoch`, or −1. `None` unless the partition is a mirror.
+    pub fn compared_source_epoch(&self, epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+        let state = self.state.lock();
+        let (own, of_source) = state.compared_epochs;
+        state.is_read_only_mirror().then_some(if own == epoch { of_source } else { LeaderEpoch::NONE })
+    }
+
     /// Returns the end that both clusters share, if this former source has records behind it that are its own.
     pub fn uncopied_tail(&self) -> Option<Offset> {
         let state = self.state.lock();

@@ -45,6 +45,8 @@ pub(crate) struct PartitionState {
     pub(super) tier: Option<Box<TierState>>,
     /// `None` unless the partition is or was a mirror.
     pub(super) mirror: Option<Box<MirrorRules>>,
+    /// The leader epochs, here and at the source, in which the source's log continues this mirror's.
+    pub(super) compared_epochs: (LeaderEpoch, LeaderEpoch),
     /// Whether the records that the leader sent last were refused as damaged.
     pub(super) refused: bool,
     gauge_flags: GaugeFlags,
@@ -61,6 +63,7 @@ impl PartitionState {
             refusals: Refusals::default(),
             tier: TierState::configured(None, config),
             mirror: None,
+            compared_epochs: (LeaderEpoch::NONE, LeaderEpoch::NONE),
             refused: false,
             gauge_flags: GaugeFlags::default(),
         }
