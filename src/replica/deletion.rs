@@ -16,6 +16,7 @@ use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
+use highwater_metadata::intent::{ControllerChannel, SubmitError};
 use highwater_metadata::levels::Feature;
 use highwater_metadata::purges::{LeadersChange, stored_purge};
 use highwater_metadata::quorum::Quorum;
@@ -145,13 +146,8 @@ pub async fn carry_out(local: &LocalPartitions, mut deletions: Vec<&mut Deletion
     deletions.retain(|deletion| deletion.planned().is_some());
     let (planned, image) = (Vec::from_iter(deletions.iter().filter_map(|deletion| deletion.planned())), quorum.image());
     let unstored = Vec::from_iter(planned.iter().map(|(_, purge)| *purge).filter(|purge| must_store(&image, *purge)));
-    for part in unstored.chunks(PURGES_MAX) {
-        let change = LeadersChange { purges: part.iter().map(stored_purge).collect(), resignations: Vec::new() };
-        let timeout = deadline.saturating_duration_since(clock::now()).max(STORE_WAIT_MIN);
-        if let Err(error) = controller.submit(change.into(), timeout).await {
-            logging::warn!(%error, "the controller has not confirmed a purge; repeat it once the cluster has a quorum");
-            break;
-        }
+    if let Err(error) = store(&**controller, &unstored, deadline).await {
+        logging::warn!(%error, "the controller has not confirmed a purge; repeat it once the cluster has a quorum");
     }
     let image = quorum.image();
     let begin =
@@ -160,6 +156,20 @@ pub async fn carry_out(local: &LocalPartitions, mut deletions: Vec<&mut Deletion
         **deletion = begun;
     }
     wait_for_replicas(quorum, deletions, deadline).await;
+}
+
+/// Has the image store purges, so that every later leader repeats them.
+pub async fn store(
+    controller: &dyn ControllerChannel,
+    purges: &[Position],
+    deadline: Instant,
+) -> Result<(), SubmitError> {
+    for part in purges.chunks(PURGES_MAX) {
+        let change = LeadersChange { purges: part.iter().map(stored_purge).collect(), resignations: Vec::new() };
+        let timeout = deadline.saturating_duration_since(clock::now()).max(STORE_WAIT_MIN);
+        controller.submit(change.into(), timeout).await?;
+    }
+    Ok(())
 }
 
 fn must_store(image: &Image, purge: Position) -> bool {

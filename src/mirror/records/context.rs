@@ -5,6 +5,7 @@ use crate::source::credentials::CredentialsDir;
 use highwater_budget::{Portion, Share, pool};
 use highwater_config::mirror::THROTTLED_RATE;
 use highwater_config::node::NodeConfig;
+use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::mirrors::Link;
@@ -12,6 +13,7 @@ use highwater_metadata::intent::{ControllerChannel, Intent};
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
+use highwater_replica::deletion;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_replica::throttle::TokenBucket;
 use parking_lot::Mutex;
@@ -99,6 +101,12 @@ impl CopyContext {
 
     pub(crate) fn note_fetched(&self, bytes: usize) {
         self.throttle.lock().take(bytes);
+    }
+
+    pub(crate) async fn store_purges(&self, purges: &[Position]) {
+        if let Err(error) = deletion::store(&*self.controller, purges, clock::now() + REPORT_TIMEOUT).await {
+            logging::debug!(%error, "cannot store the log starts of mirror partitions; trying again");
+        }
     }
 
     /// Sends changes to the controller once. The sender repeats those that the image does not show.

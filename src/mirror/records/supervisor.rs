@@ -148,8 +148,14 @@ impl Supervisor {
 
     async fn keep_up(&self) {
         let (context, copies) = (self.context.clone(), self.copies.load_full());
-        let job = move || copies.iter().filter_map(|copy| copy.keep_up(&context)).collect::<Vec<_>>();
-        if let Ok(reports) = threads::spawn_blocking(job).await {
+        let job = move || {
+            let reports = Vec::from_iter(copies.iter().filter_map(|copy| copy.keep_up(&context)));
+            let image = context.quorum.image();
+            (reports, Vec::from_iter(copies.iter().filter_map(|copy| copy.unstored_purge(&context, &image))))
+        };
+        if let Ok((reports, purges)) = threads::spawn_blocking(job).await {
+            // The purges go first, because a seal may end their leader epoch.
+            self.context.store_purges(&purges).await;
             self.context.report(reports).await;
         }
     }

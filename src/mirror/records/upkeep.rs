@@ -4,8 +4,10 @@
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
 use highwater_ids::Offset;
+use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{MirrorState, Seal};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::mirror_change::{LeaderReport, MirrorChange};
 use highwater_platform::clock;
 use highwater_replica::partition::Partition;
@@ -68,6 +70,23 @@ impl PartitionCopy {
             _ => return None,
         };
         Some(MirrorChange::Report { partition: self.id, leader_epoch: self.epoch, attempt: cursor.attempt, report })
+    }
+
+    /// Returns the start that this log has followed, unless the image has it. The source may have purged those records,
+    /// and a replica that is down would bring them back. A tiered partition commits its start by itself.
+    pub(super) fn unstored_purge(&self, context: &CopyContext, image: &Image) -> Option<Position> {
+        let stored = image.purges.of(self.id).last().map_or(Offset::ZERO, |purge| purge.offset);
+        let source_start = self.meter.lock().source_start;
+        if source_start == stored
+            || !image.allows(Feature::StoredPurges)
+            || !image.mirrors.is_read_only(self.id.topic)
+            || image.configs.is_tiered(&self.topic)
+        {
+            return None;
+        }
+        let offset = self.leader(context)?.1.log_start.min(source_start);
+        let purge = Position { partition: self.id, epoch: self.epoch, offset };
+        (offset > Offset::ZERO && !image.purges.covers(purge)).then_some(purge)
     }
 
     fn seal_here(&self, cursor: &Cursor, status: &PartitionStatus) -> Seal {
