@@ -11,7 +11,7 @@
 use crate::encoding::CodecError;
 use crate::share_state::{key_of, partition_of};
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
-use highwater_proto::metadata::{HistorySection, StoredFork};
+use highwater_proto::metadata::{EarlierCopy, HistorySection, StoredFork};
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
 
@@ -55,6 +55,8 @@ pub struct Fork {
 pub struct History {
     /// Invariant: each list has 1 to [`FORKS_MAX`] forks, whose epochs rise.
     pub(crate) forks: OrdMap<TopicPartition, Vec<Fork>>,
+    /// The seals that reversals have replaced, the newest first (`image/mirrored_records.rs`).
+    pub(crate) earlier_copies: OrdMap<TopicPartition, Vec<EarlierCopy>>,
     /// The partitions with an open fork. Derived from `forks`.
     open: OrdSet<TopicPartition>,
     /// The groups whose partition of `__consumer_offsets` has lost records, each with the time at which the group went
@@ -106,6 +108,7 @@ impl History {
     }
 
     pub(crate) fn forget(&mut self, id: TopicPartition) {
+        self.earlier_copies.remove(&id);
         if self.forks.contains_key(&id) {
             self.forks.remove(&id);
             self.open.remove(&id);
@@ -122,7 +125,8 @@ impl History {
         });
         let lost_progress = self.lost_progress.clone().into_iter().collect();
         let marked_damage = self.marked_damage.clone().into_iter().collect();
-        HistorySection { forks: forks.collect(), lost_progress, marked_damage }.encode_to_vec()
+        let earlier_copies = self.earlier_copies.values().flatten().cloned().collect();
+        HistorySection { earlier_copies, forks: forks.collect(), lost_progress, marked_damage }.encode_to_vec()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<History, CodecError> {
@@ -136,6 +140,11 @@ impl History {
             let id = partition_of(&fork.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("a fork names no partition".to_string()))?;
             history.add(id, Fork { epoch: LeaderEpoch(fork.epoch), offset: fork.offset.map(Offset) });
+        }
+        for copy in section.earlier_copies {
+            let id = partition_of(&copy.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("a seal names no partition".to_string()))?;
+            history.earlier_copies.entry(id).or_default().push(copy);
         }
         Ok(history)
     }

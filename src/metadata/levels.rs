@@ -106,7 +106,7 @@ features! {
     6 Flows "lasting permissions for the schemas of delayed records and dead letters";
     /// After a crash, release 0.5 would not complete the exchange of the files.
     6 StoreRebuild "shortening the file of the metadata log";
-    /// Links also store the topic ids that their sources gain.
+    /// Links also store the topic ids that their sources gain, and reversals cut tiered partitions.
     6 MirrorRejoin "mirrors that follow a truncated source";
     6 ListedVoters "votes for the controllers that join a single node";
     /// Release 0.5 gives a partition that is restored with records an empty ELR, so its image would differ.

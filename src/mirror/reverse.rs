@@ -38,6 +38,8 @@ pub struct ReversePlan {
     pub presumed_ends: BTreeMap<TopicPartition, Option<Offset>>,
     /// Mirror partitions that have stopped and need a new common end, each with its `attempt` in the image.
     pub rejoining: BTreeMap<TopicPartition, u32>,
+    /// Topics that are still writable here, and that the other cluster has taken over by a planned promotion.
+    pub promoted: BTreeSet<TopicId>,
     /// Topics whose origin the other cluster does not know, as after a restore. Only equal records show a copy.
     without_origin: BTreeSet<TopicId>,
     are_named: bool,
@@ -204,7 +206,7 @@ impl ReversePlan {
         origins: &Origins,
     ) -> Result<(), &'static str> {
         let first = origins.get(&(ours.name.clone(), 0)).ok_or(NO_COPY)?;
-        if first.is_some_and(|origin| origin.source_topic_id != ours.id) {
+        if first.as_ref().is_some_and(|origin| origin.source_topic_id != ours.id) {
             return Err(NO_COPY);
         }
         if image.mirrors.was_promoted_after(ours.id, theirs.id, theirs.origin().source_epoch) {
@@ -213,7 +215,7 @@ impl ReversePlan {
         check_partitions(ours, theirs)?;
         let mut presumed = BTreeMap::new();
         for partition in (0..).take(ours.partitions.len()).map(|index| TopicPartition::new(ours.id, index)) {
-            let origin = origins.get(&(ours.name.clone(), partition.partition)).copied().flatten();
+            let origin = origins.get(&(ours.name.clone(), partition.partition)).and_then(Option::as_ref);
             if first.is_some() && origin.is_none_or(|origin| origin.mirrored_end.is_none()) {
                 return Err("is still a mirror in the other cluster; promote or fail over there first");
             }
@@ -223,6 +225,7 @@ impl ReversePlan {
         }
         self.add(ours, theirs.origin(), presumed.values().map(|end| end.unwrap_or_default()).collect());
         self.presumed_ends.extend(presumed);
+        self.promoted.extend(first.as_ref().filter(|origin| !origin.is_failed_over).map(|_| ours.id));
         self.without_origin.extend(first.is_none().then_some(ours.id));
         Ok(())
     }

@@ -343,8 +343,12 @@ impl Redriver {
         let is_promoted = image.mirrors.partition(source.id).is_some_and(|it| it.is_writable);
         let undecided = || StepError::Letters("the end of the mirrored records is not known yet".into());
         let mirrored = match is_promoted && image.allows(Feature::JobPositions) {
-            true => Some(image.mirrored_records(source.id).ok_or_else(undecided)?),
-            false => None,
+            true => [
+                vec![image.mirrored_records(source.id).ok_or_else(undecided)?],
+                image.earlier_mirrored_records(source.id),
+            ]
+            .concat(),
+            false => Vec::new(),
         };
         let parse = move || {
             let origin = Origin {
@@ -353,7 +357,7 @@ impl Redriver {
                 topic_id: source.id.topic,
                 partition: source.id.partition,
             };
-            letters_in(&ValidBatches::from_leader(bytes)?, &origin, mirrored, offsets)
+            letters_in(&ValidBatches::from_leader(bytes)?, &origin, &mirrored, offsets)
         };
         let parsed = threads::spawn_blocking(parse).await.map_err(|_| ShareError::Unloaded)?;
         parsed.map_err(|error| StepError::Letters(error.to_string()))
@@ -364,7 +368,7 @@ impl Redriver {
 fn letters_in(
     batches: &ValidBatches,
     origin: &Origin<'_>,
-    mirrored: Option<MirroredRecords>,
+    mirrored: &[MirroredRecords],
     offsets: Range<Offset>,
 ) -> Result<(Vec<Letter>, Offset), RecordError> {
     let (mut letters, mut end, mut copied_bytes) = (Vec::new(), offsets.start, 0);

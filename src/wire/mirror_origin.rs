@@ -1,7 +1,7 @@
 //! A tagged field of our own in OffsetForLeaderEpoch. With it a former source learns, over the Kafka port alone, how
 //! much of its topic the other cluster had copied when it took over the writes.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use highwater_ids::{LeaderEpoch, Offset, TopicId};
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::EpochEndOffset;
@@ -11,7 +11,7 @@ use uuid::Uuid;
 const TAG: i32 = 10_020;
 
 /// The source of a partition that is or was a mirror.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorOrigin {
     pub source_topic_id: TopicId,
     /// The end of the mirrored records; `None` until the partition takes writes.
@@ -19,6 +19,10 @@ pub struct MirrorOrigin {
     /// The end of those that no fork has replaced since, with a leader epoch in which the source had them. `None` while
     /// a fork is open.
     pub intact_end: Option<(LeaderEpoch, Offset)>,
+    /// Release 0.5 does not tell this.
+    pub is_failed_over: bool,
+    /// The sources and intact ends from before the last reversal, the newest first.
+    pub earlier: Vec<(TopicId, LeaderEpoch, Offset)>,
 }
 
 impl MirrorOrigin {
@@ -31,12 +35,18 @@ impl MirrorOrigin {
     }
 
     pub fn add_to(self, partition: &mut EpochEndOffset) {
-        let mut bytes = BytesMut::with_capacity(36);
+        let mut bytes = BytesMut::new();
         bytes.put_slice(self.source_topic_id.0.as_bytes());
         bytes.put_i64(self.mirrored_end.map_or(-1, |end| end.0));
         let (epoch, end) = self.intact_end.unwrap_or((LeaderEpoch::NONE, Offset(-1)));
         bytes.put_i32(epoch.0);
         bytes.put_i64(end.0);
+        bytes.put_u8(self.is_failed_over.into());
+        for (source, epoch, end) in self.earlier {
+            bytes.put_slice(source.0.as_bytes());
+            bytes.put_i32(epoch.0);
+            bytes.put_i64(end.0);
+        }
         partition.unknown_tagged_fields.insert(TAG, bytes.freeze());
     }
 
@@ -50,6 +60,17 @@ impl MirrorOrigin {
             // Release 0.5 sends no more, so every fork of the source counts.
             None => mirrored_end.map(|end| (LeaderEpoch::NONE, end)),
         };
-        Some(MirrorOrigin { source_topic_id: TopicId(Uuid::from_bytes(*id)), mirrored_end, intact_end })
+        let is_failed_over = rest.get(12) == Some(&1);
+        let copy = |mut row: &[u8]| {
+            (TopicId(Uuid::from_u128(row.get_u128())), LeaderEpoch(row.get_i32()), Offset(row.get_i64()))
+        };
+        let earlier = rest.get(13..).unwrap_or_default().chunks_exact(28).map(copy).collect();
+        Some(MirrorOrigin {
+            source_topic_id: TopicId(Uuid::from_bytes(*id)),
+            mirrored_end,
+            intact_end,
+            is_failed_over,
+            earlier,
+        })
     }
 }

@@ -254,7 +254,7 @@ fn schedules_deliver_at_one_site_after_each_switch() {
         assert_eq!(from.run("highwater consume jobs --from-beginning --until-end"), expected);
         expected += &format!("job{number}\n");
         assert_eq!(to.run(&format!("highwater consume jobs --from-beginning --max {}", number + 1)), expected);
-        from.wait_for(&format!("highwater mirror reverse l --source {} --cut-head --cut-tail", to.bootstrap()));
+        from.wait_for(&format!("highwater mirror reverse l --source {} --cut-tail", to.bootstrap()));
     }
 }
 

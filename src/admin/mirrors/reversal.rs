@@ -119,8 +119,14 @@ impl Reversal<'_> {
             }
             let Some(tail) = losses.tails.get(&(name.to_string(), id.partition)) else { continue };
             if image.tiers.partitions.get(&id).is_some_and(|entry| entry.covered_end() > common_end) {
-                let problem = "It is tiered beyond the offset where the two clusters part, so it cannot be cut.";
-                report.add(Severity::Error, "topic", name, problem, copy_again);
+                let problem = "It is tiered beyond the offset where the two clusters part";
+                if let Err(refusal) = image.require(Feature::MirrorRejoin) {
+                    let problem = format!("{problem}, so it cannot be cut: {refusal}.");
+                    report.add(Severity::Error, "topic", name, problem, copy_again);
+                } else {
+                    let remedy = "The cut takes all of such a partition, and the link copies and uploads it again.";
+                    report.add(Severity::Warning, "topic", name, format!("{problem}."), remedy);
+                }
             } else if common_end < tail.start && image.schedule_target(name).is_some() {
                 let problem = "This cluster has deleted records that may still be pending in the other one.";
                 report.add(Severity::Note, "topic", name, problem, "The cut takes all, and the link copies it again.");
@@ -211,8 +217,7 @@ impl Reversal<'_> {
         }
     }
 
-    /// Fails until each tail has stopped its partition. From then on the link copies no group offsets for it, and the
-    /// controller refuses a cut of records that have reached the bucket.
+    /// Fails until each tail has stopped its partition. From then on the link copies no group offsets for it.
     async fn stopped_losses(&self) -> Result<Losses, Status> {
         let (losses, image) = (self.losses().await?, self.links.image());
         for (name, index) in losses.tails.keys() {
@@ -254,17 +259,31 @@ impl Reversal<'_> {
                 let (is_mirror, reversal) = (mirrored.is_some(), mirrored.and_then(|it| it.reversal));
                 // The leader cuts at the stored end, which another run may have found.
                 let common_end = reversal.map_or(common_end, |it| it.common_end);
+                let uploaded = image.tiers.partitions.get(&id).and_then(|entry| entry.stored);
+                let last_epoch = uploaded.map_or(state.last_epoch, |it| it.last_epoch.max(state.last_epoch));
                 // A topic that is reversed already has the other cluster's records behind the common end.
-                let is_own = !is_mirror
-                    || reversal.is_some_and(|it| state.log_start < state.log_end && state.last_epoch < it.epoch);
+                let is_own =
+                    !is_mirror || reversal.is_some_and(|it| state.log_start < state.log_end && last_epoch < it.epoch);
                 let (tail, head_end) = (common_end.max(state.log_start)..state.log_end, state.log_end.min(common_end));
                 let head = state.log_start..self.plan.source_starts.get(&id).map_or(head_end, |it| head_end.min(*it));
                 losses.parted_at.extend((is_own && state.log_end > common_end).then(|| (key.clone(), common_end)));
                 losses.tails.extend((is_own && !tail.is_empty()).then(|| (key.clone(), tail)));
-                losses.heads.extend((!is_mirror && !head.is_empty()).then_some((key, head)));
+                losses.heads.extend(
+                    (!is_mirror && !head.is_empty() && !self.gets_deliveries(&image, name)).then_some((key, head)),
+                );
             }
         }
         Ok(losses)
+    }
+
+    /// Whether this is a schedule topic whose target is copied too. The other cluster has deleted the records that it has
+    /// delivered, and the link follows only once those deliveries are here.
+    fn gets_deliveries(&self, image: &Image, topic: &str) -> bool {
+        image.schedule_target(topic).and_then(|target| image.topic_ids.get(target)).is_some_and(|target| {
+            let mirror = image.mirrors.topics.get(target).filter(|mirror| !mirror.is_promoted());
+            self.plan.topics.iter().any(|(_, planned)| planned.topic == *target)
+                || mirror.is_some_and(|mirror| mirror.link.as_deref() == Some(self.link))
+        })
     }
 
     async fn overruns(&self, losses: &Losses) -> Result<Vec<Overrun>, Status> {

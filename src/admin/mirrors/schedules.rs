@@ -4,7 +4,7 @@ use super::links::Links;
 use highwater_config::schedule::{PAUSED, target_in};
 use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{Fault, Link, MirrorTopic};
+use highwater_metadata::image::mirrors::Link;
 use highwater_metadata::intent::Intent;
 use highwater_mirror::check::{Report, Severity};
 use highwater_mirror::reverse::ReversePlan;
@@ -60,16 +60,18 @@ pub(super) async fn left_behind(links: &Links, link: &Link, promoted: &[String])
 }
 
 /// Ends the pauses that the other cluster's promotion has demanded. A mirror delivers nothing, and must run once it is
-/// promoted. A mirror that only rejoins its source keeps its pause.
+/// promoted. Any other pause is the operator's own, and stays.
 pub(super) async fn end_pauses(links: &Links, plan: &ReversePlan, report: &mut Report) -> Result<(), Status> {
     let (image, mut changes) = (links.image(), Vec::new());
     for (name, topic) in plan.topics.iter().filter(|(name, _)| is_paused(&image, name)) {
-        let mirror = image.mirrors.topics.get(&topic.topic).filter(|mirror| !mirror.is_promoted());
-        if mirror.is_some_and(|mirror| is_only_reversed(mirror)) {
+        if plan.promoted.contains(&topic.topic) {
             let set = [(PAUSED.name().to_string(), None)].into();
             changes.push(ConfigChange { resource: ConfigResource::Topic(name.clone()), set });
             let remedy = "It delivers nothing as a mirror, and runs again after a promotion or a failover.";
             report.add(Severity::Note, "topic", name, "Its schedule is no longer paused here.", remedy);
+        } else {
+            let remedy = format!("Set {PAUSED}=false here, if it is to deliver after a promotion or a failover.");
+            report.add(Severity::Warning, "topic", name, "Its schedule stays paused here.", &remedy);
         }
     }
     if changes.is_empty() {
@@ -77,15 +79,8 @@ pub(super) async fn end_pauses(links: &Links, plan: &ReversePlan, report: &mut R
     }
     links.copier.context.submit_all(Intent::SetConfigs { changes, validate_only: false }).await.map_err(|error| {
         let state = "the topics are read-only mirrors now, but their schedules are still paused";
-        Status::unavailable(format!("{state}; repeat the command: {error}"))
+        Status::unavailable(format!("{state}; set {PAUSED}=false for them, and repeat the command: {error}"))
     })
-}
-
-/// A reversal has the floor as its epoch, and a rejoin has a later one.
-fn is_only_reversed(mirror: &MirrorTopic) -> bool {
-    let last_epoch = mirror.partitions.iter().filter_map(|it| it.reversal).map(|reversal| reversal.epoch).max();
-    last_epoch == Some(mirror.epoch_floor)
-        && !mirror.partitions.iter().any(|it| matches!(it.fault, Some(Fault::Diverged { .. })))
 }
 
 /// Warns of schedule topics that a reversal separates from their targets.

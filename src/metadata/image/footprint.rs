@@ -38,6 +38,9 @@ impl Image {
         });
         let history =
             grown(&before.history.forks, &self.history.forks, |_, forks| ENTRY_BYTES / 2 + size_of_val(&forks[..]))
+                + grown(&before.history.earlier_copies, &self.history.earlier_copies, |_, copies| {
+                    ENTRY_BYTES / 2 + 2 * size_of_val(&copies[..])
+                })
                 + grown(&before.history.lost_progress, &self.history.lost_progress, |group, _| {
                     ENTRY_BYTES / 2 + group.len()
                 });

@@ -6,7 +6,7 @@
 //! ```
 
 use super::root::Image;
-use super::tiers::TierNotes;
+use super::tiers::{TierNotes, TieredPartition};
 use crate::encoding::CodecError;
 use crate::levels::Feature;
 use crate::share_state::{key_of, partition_of};
@@ -41,6 +41,14 @@ impl Image {
         if self.tier_ending(id).is_some() {
             self.tier_notes.0.entry(id).or_default().has_final_start = true;
         }
+    }
+
+    /// Returns the entry of a reversed partition, if it reaches beyond the common end without an upload since.
+    pub fn tiered_tail(&self, id: TopicPartition) -> Option<TieredPartition> {
+        let reversal = self.mirrors.partition(id).filter(|partition| !partition.is_writable)?.reversal?;
+        self.tiers.partitions.get(&id).copied().filter(|entry| {
+            entry.covered_end() > reversal.common_end && entry.stored.is_none_or(|it| it.last_epoch < reversal.epoch)
+        })
     }
 
     /// Whether the partition was tiered once, and has only its disks now.

@@ -66,22 +66,19 @@ pub(crate) struct Origin<'a> {
 impl Origin<'_> {
     /// Returns the offset of the dead record, and the latest epoch that it can have. Returns `None` unless `letter` is
     /// about a record of this share partition, or of the source from which it has `mirrored` records.
-    pub(crate) fn place_in(
-        &self,
-        letter: &Record<'_>,
-        mirrored: Option<MirroredRecords>,
-    ) -> Option<(Offset, LeaderEpoch)> {
+    pub(crate) fn place_in(&self, letter: &Record<'_>, mirrored: &[MirroredRecords]) -> Option<(Offset, LeaderEpoch)> {
         let header = |name| str::from_utf8(letter.headers().find(|(key, _)| *key == name)?.1?).ok();
         let is_own = header(GROUP_HEADER)? == self.group && header(PARTITION_HEADER)?.parse() == Ok(self.partition);
         let topic = TopicId(header(TOPIC_ID_HEADER)?.parse().ok()?);
         let offset = header(OFFSET_HEADER)?.parse().ok().filter(|offset| is_own && *offset >= 0)?;
         let epoch = header(LEADER_EPOCH_HEADER).and_then(|epoch| epoch.parse().ok()).unwrap_or(i32::MAX);
         let (offset, epoch) = (Offset(offset), LeaderEpoch(epoch));
-        if topic == self.topic_id {
+        let is_mirrored = mirrored.iter().find_map(|records| records.include(topic, epoch, offset));
+        if topic == self.topic_id && is_mirrored != Some(true) {
             return Some((offset, epoch));
         }
         // Mirrored records have epochs of this cluster. So any record below the seal is the dead one, and none above.
-        Some((offset, if mirrored?.include(topic, epoch, offset)? { LeaderEpoch(i32::MAX) } else { LeaderEpoch::NONE }))
+        Some((offset, if is_mirrored? { LeaderEpoch(i32::MAX) } else { LeaderEpoch::NONE }))
     }
 
     /// Returns a batch with as many of the letters as fit into `bytes_max`, and at least one. A repeated step
@@ -143,13 +140,16 @@ mod tests {
         let (letters, copy) =
             (batch(&[1, 1], 10_000), Origin { topic_id: TopicId(uuid::Uuid::from_u128(1)), ..ORIGIN });
         let records = Records::open(&letters, 0).unwrap();
-        let places = |mirrored| Vec::from_iter(records.iter().filter_map(|it| copy.place_in(&it.unwrap(), mirrored)));
+        let places = |mirrored: &[MirroredRecords]| {
+            Vec::from_iter(records.iter().filter_map(|it| copy.place_in(&it.unwrap(), mirrored)))
+        };
         let mirrored = MirroredRecords { source: ORIGIN.topic_id, epoch: LeaderEpoch(9), end: Offset(8) };
-        assert_eq!(places(Some(mirrored)), [(Offset(7), LeaderEpoch(i32::MAX)), (Offset(8), LeaderEpoch::NONE)]);
+        assert_eq!(places(&[mirrored]), [(Offset(7), LeaderEpoch(i32::MAX)), (Offset(8), LeaderEpoch::NONE)]);
         let reversed_since = MirroredRecords { epoch: LeaderEpoch(200_009), ..mirrored };
         let unrelated = MirroredRecords { source: TopicId(uuid::Uuid::from_u128(2)), ..mirrored };
+        assert_eq!(places(&[MirroredRecords { end: Offset(99), ..reversed_since }, mirrored]), places(&[mirrored]));
         for other in [None, Some(reversed_since), Some(unrelated)] {
-            assert!(places(other).is_empty(), "{other:?}");
+            assert!(places(other.as_slice()).is_empty(), "{other:?}");
         }
     }
 

@@ -66,6 +66,7 @@ impl Status {
         let topic = letter.source.topic_id.as_ref().and_then(|id| id.parse().ok()).filter(|_| record.is_true_letter);
         let source =
             topic.zip(letter.source.partition.try_into().ok()).map(|(id, n)| TopicPartition::new(TopicId(id), n));
+        let successor = successor.filter(|it| Some(it.partition) != source);
         let source = source.map(|named| successor.filter(|_| self.revives_mirrored).map_or(named, |it| it.partition));
         // A range without an epoch is from below level 6, where jobs passed the letters of a former source.
         let has_passed = |it: &LetterRange| {

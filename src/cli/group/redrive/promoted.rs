@@ -25,9 +25,12 @@ pub(crate) struct Successor {
     pub has_record: bool,
 }
 
+/// The id of a promoted topic, and the records that one of its partitions has copied.
+type Copies = (TopicId, Vec<MirroredRecords>);
+
 pub(crate) struct Promoted {
     broker: AnyBroker,
-    kept: BTreeMap<(String, i32), Option<(TopicId, MirroredRecords)>>,
+    kept: BTreeMap<(String, i32), Option<Copies>>,
 }
 
 impl Promoted {
@@ -36,7 +39,7 @@ impl Promoted {
         Promoted { broker, kept: BTreeMap::new() }
     }
 
-    /// Returns `None` unless the letter is about the source of a promoted partition.
+    /// Returns `None` unless the letter is about the source of a promoted partition, or a record that was copied again.
     pub(crate) async fn successor(&mut self, letter: &Letter<'_>) -> anyhow::Result<Option<Successor>> {
         let SourcePlace { topic, topic_id, partition, offset } = &letter.source;
         let named = topic_id.as_ref().and_then(|id| id.parse().ok()).map(TopicId);
@@ -45,19 +48,19 @@ impl Promoted {
             self.kept.clear();
         }
         let key = (topic.clone(), number);
-        let found = match self.kept.get(&key) {
-            Some(known) => *known,
-            None => self.ask(topic, number).await?,
-        };
-        self.kept.insert(key, found);
+        if !self.kept.contains_key(&key) {
+            let found = self.ask(topic, number).await?;
+            self.kept.insert(key.clone(), found);
+        }
         let epoch = LeaderEpoch(letter.leader_epoch.unwrap_or(i32::MAX));
-        Ok(found.and_then(|(id, records)| {
-            let has_record = records.include(named, epoch, Offset(*offset))?;
-            Some(Successor { partition: TopicPartition::new(id, number), has_record })
+        Ok(self.kept.get(&key).and_then(Option::as_ref).and_then(|(id, copies)| {
+            let has_record = copies.iter().find_map(|records| records.include(named, epoch, Offset(*offset)))?;
+            (has_record || named != *id)
+                .then_some(Successor { partition: TopicPartition::new(*id, number), has_record })
         }))
     }
 
-    async fn ask(&mut self, name: &str, number: i32) -> anyhow::Result<Option<(TopicId, MirroredRecords)>> {
+    async fn ask(&mut self, name: &str, number: i32) -> anyhow::Result<Option<Copies>> {
         let mut partition = OffsetForLeaderPartition::default().with_partition(number);
         MirrorOrigin::ask(&mut partition);
         let topic = OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(vec![partition]);
@@ -68,6 +71,8 @@ impl Promoted {
         let undecided =
             || format!("{name}-{number} has no leader since an unclean election; try again when it has one");
         let (epoch, end) = origin.intact_end.with_context(undecided)?;
-        Ok(Some((id_of(&mut self.broker, name).await?, MirroredRecords { source: origin.source_topic_id, epoch, end })))
+        let copies = [(origin.source_topic_id, epoch, end)].into_iter().chain(origin.earlier);
+        let copies = copies.map(|(source, epoch, end)| MirroredRecords { source, epoch, end }).collect();
+        Ok(Some((id_of(&mut self.broker, name).await?, copies)))
     }
 }

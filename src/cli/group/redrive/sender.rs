@@ -224,7 +224,7 @@ impl Sender {
             Some(source) => {
                 let originals = self.sources.entry((name.clone(), *partition));
                 match originals.or_insert_with(|| Originals::new(&source.metadata, *partition)).find(*offset).await? {
-                    Original::Found(found) if letter.is_older_than(found, &source.id) => {
+                    Original::Found(found) if successor.is_none() && letter.is_older_than(found, &source.id) => {
                         *is_offset_reused = true;
                         Original::Deleted
                     }

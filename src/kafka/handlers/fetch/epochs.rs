@@ -5,6 +5,7 @@ use crate::context::RequestContext;
 use crate::errors::{self, Code};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::MirrorState;
 use highwater_replica::error::PartitionError;
 use highwater_wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -48,7 +49,11 @@ fn origin(image: &Image, id: TopicPartition) -> EpochEndOffset {
     if let Some((topic, partition)) = image.mirrors.topics.get(&id.topic).zip(image.mirrors.partition(id)) {
         let mirrored_end = partition.is_writable.then(|| partition.seal.map_or(Offset::ZERO, |seal| seal.end));
         let intact_end = image.mirrored_records(id).map(|records| (records.epoch, records.end));
-        MirrorOrigin { source_topic_id: topic.source_topic_id, mirrored_end, intact_end }.add_to(&mut response);
+        let is_failed_over =
+            matches!(topic.state, MirrorState::FailingOver | MirrorState::Promoted { by_failover: true });
+        let earlier = image.earlier_mirrored_records(id).iter().map(|it| (it.source, it.epoch, it.end)).collect();
+        MirrorOrigin { source_topic_id: topic.source_topic_id, mirrored_end, intact_end, is_failed_over, earlier }
+            .add_to(&mut response);
     }
     response
 }

@@ -9,6 +9,7 @@ use crate::command::{ElectionReason, MetadataError};
 use crate::event::Event;
 use crate::group_partition::has_fixed_partitions;
 use crate::image::mirrors::*;
+use crate::levels::Feature;
 use crate::mirror_change::{LeaderReport, ReversedTopic};
 use highwater_ids::*;
 use std::sync::Arc;
@@ -166,6 +167,7 @@ impl Change<'_> {
             ..MirrorPartition::default()
         };
         self.edit_link(link, |link| link.removed_topics.retain(|removed| removed != name))?;
+        self.partitions_of(id).for_each(|partition| self.image.remember_seal(partition));
         self.insert_mirror_topic(
             link,
             id,
@@ -175,10 +177,14 @@ impl Change<'_> {
             reversed.at_ms,
         );
         self.partitions_of(id).for_each(|partition| self.begin_epoch(partition, floor, cuts_tail));
-        if cuts_tail {
-            self.partitions_of(id)
-                .zip(ends)
-                .for_each(|(partition, end)| self.image.note_fork(partition, floor, Some(*end)));
+        for (partition, end) in self.partitions_of(id).zip(ends) {
+            if cuts_tail {
+                self.cut_bucket(partition);
+                self.image.note_fork(partition, floor, Some(*end));
+            } else if let Some(entry) = self.image.tiered_tail(partition).filter(|entry| !entry.has_records()) {
+                // Only the log start lies beyond the common end. It must be able to fall.
+                self.give_up_objects(partition, entry);
+            }
         }
         Ok(())
     }
@@ -186,7 +192,8 @@ impl Change<'_> {
     pub(super) fn rejoin(&mut self, id: TopicPartition, attempt: u32, common_end: Offset) -> Result<(), MetadataError> {
         let epoch = self.image.partition(id).ok_or(MetadataError::UnknownPartition)?.leader_epoch.next();
         let is_mirror = self.image.mirrors.topics.get(&id.topic).is_some_and(|topic| is_before_cutover(&topic.state));
-        let is_cut = |reversal: Reversal| reversal.cuts_tail && reversal.common_end == common_end;
+        let is_cut =
+            |reversal: Reversal| reversal.cuts_tail && [common_end, Offset::ZERO].contains(&reversal.common_end);
         match self.image.mirrors.partition(id).filter(|_| is_mirror && common_end.0 >= 0) {
             Some(partition) if partition.has_parted() && partition.attempt == attempt => {}
             Some(partition) if partition.fault.is_none() && partition.reversal.is_some_and(is_cut) => return Ok(()),
@@ -200,15 +207,31 @@ impl Change<'_> {
             (partition.fault, partition.may_skip_from) = (None, Some(common_end));
         });
         self.begin_epoch(id, epoch, true);
+        self.cut_bucket(id);
         self.image.note_fork(id, epoch, Some(common_end));
         Ok(())
     }
 
-    /// Refuses to reverse partitions whose records behind the common end are in the bucket, where they cannot be cut off.
+    /// Has a partition copied again in full if its tail is in the bucket. Its older objects cannot stay, because the tail
+    /// has decided their transactions and compacted their keys. Called in the epoch of the cut, before its fork is noted.
+    fn cut_bucket(&mut self, id: TopicPartition) {
+        let Some(entry) = self.image.tiered_tail(id).filter(|_| self.image.allows(Feature::MirrorRejoin)) else {
+            return;
+        };
+        let Some(epoch) = self.image.partition(id).map(|partition| partition.leader_epoch) else { return };
+        self.image.remember_common_records(id, epoch);
+        self.give_up_objects(id, entry);
+        self.edit_partition(id, |it| it.reversal = Some(Reversal { common_end: Offset::ZERO, epoch, cuts_tail: true }));
+    }
+
+    /// Below level 6, refuses to reverse partitions whose records behind the common end are in the bucket.
     fn check_untiered(
         &self,
         mut common_ends: impl Iterator<Item = (TopicPartition, Offset)>,
     ) -> Result<(), MetadataError> {
+        if self.image.allows(Feature::MirrorRejoin) {
+            return Ok(());
+        }
         let tiered = &self.image.tiers.partitions;
         match common_ends.find(|(id, end)| tiered.get(id).is_some_and(|entry| entry.covered_end() > *end)) {
             Some((id, end)) => refused(format!(
@@ -231,6 +254,7 @@ impl Change<'_> {
             partition.fault = None;
         });
         self.begin_epoch(id, reversal.epoch, true);
+        self.cut_bucket(id);
         // A partition without a tail keeps the records that it has copied since the reversal.
         let stopped = self.image.partition(id).filter(|_| matches!(fault, Some(Fault::UncopiedTail { .. })));
         let epoch = stopped.map_or(reversal.epoch, |partition| partition.leader_epoch);
@@ -246,6 +270,14 @@ impl Change<'_> {
     fn allow_writes(&mut self, id: TopicPartition) {
         self.edit_partition(id, |partition| (partition.is_writable, partition.fault) = (true, None));
         self.begin_epoch(id, LeaderEpoch::NONE, false);
+        // A failover may come before the link has copied all that a cut took. Groups here have read further then.
+        let cut = self.image.mirrors.partition(id).filter(|it| it.reversal.is_some_and(|it| it.cuts_tail));
+        if let Some(seal) = cut.and_then(|partition| partition.seal)
+            && self.image.forks(id).last().is_some_and(|fork| fork.offset > Some(seal.end))
+            && let Some(epoch) = self.image.partition(id).map(|partition| partition.leader_epoch)
+        {
+            self.image.note_fork(id, epoch, Some(seal.end));
+        }
     }
 
     /// Begins a leader epoch of at least `lowest` under the same leader. Replicas take up their new role with it. If

@@ -101,7 +101,7 @@ impl Change<'_> {
 
     /// The entry stays with a higher revision, which makes all its objects garbage, and keeps the objects of a later
     /// tiering apart from them.
-    fn give_up_objects(&mut self, id: TopicPartition, entry: TieredPartition) {
+    pub(super) fn give_up_objects(&mut self, id: TopicPartition, entry: TieredPartition) {
         self.set_tier(id, TieredPartition { revision: entry.revision.saturating_add(1), ..TieredPartition::default() });
         self.image.tier_notes.0.remove(&id);
     }

@@ -17,6 +17,8 @@ pub(crate) struct MirrorRules {
     mirrored_end: Option<(LeaderEpoch, Offset)>,
     retired_producer_ids_end: i64,
     reversal: Option<Reversal>,
+    /// The bucket has this cluster's own records behind the common end. The disk may have none of them.
+    has_tiered_tail: bool,
 }
 
 impl MirrorRules {
@@ -32,6 +34,7 @@ impl MirrorRules {
             }),
             retired_producer_ids_end: image.mirrors.retired_producer_ids_end,
             reversal: partition.reversal,
+            has_tiered_tail: image.tiered_tail(id).is_some_and(|entry| entry.has_records()),
         };
         rules.follow_state(image, id.topic);
         Some(Box::new(rules))
@@ -80,7 +83,7 @@ impl MirrorRules {
     pub(crate) fn uncopied_tail(&self, log: &PartitionLog) -> Option<Reversal> {
         let end = log.log_end();
         let is_own = |reversal: &Reversal| log.epoch_at(Offset(end.0 - 1)).is_some_and(|last| last < reversal.epoch);
-        self.reversal.filter(|reversal| end > reversal.common_end && is_own(reversal))
+        self.reversal.filter(|reversal| end > reversal.common_end && (self.has_tiered_tail || is_own(reversal)))
     }
 
     /// Returns where a former source that leads in `epoch` cuts off its own records, if the operator has allowed it.
@@ -89,6 +92,6 @@ impl MirrorRules {
         // Retention may have left nothing of the tail but its offsets, which the other cluster has given out again.
         let has_expired = |it: &Reversal| it.epoch == epoch && log.log_start() == end && end > it.common_end;
         let allowed = self.uncopied_tail(log).filter(|reversal| reversal.cuts_tail);
-        allowed.or(self.reversal.filter(has_expired)).map(|it| it.common_end)
+        allowed.or(self.reversal.filter(has_expired)).filter(|_| !self.has_tiered_tail).map(|it| it.common_end)
     }
 }

@@ -55,6 +55,8 @@ pub(crate) struct TierState {
     is_retention_due: bool,
     /// The partition is a mirror, so its source's log start takes the place of the topic's retention.
     follows_source: bool,
+    /// The partition is a mirror, and a reversal has cut off all its records.
+    is_copied_again: bool,
     /// The entry has changed, so local segments may go.
     is_trim_due: bool,
     restart: Restart,
@@ -122,6 +124,7 @@ impl TierState {
                 pending_since_ms: None,
                 is_retention_due: false,
                 follows_source: false,
+                is_copied_again: false,
                 is_trim_due: false,
                 restart: Restart::No,
                 follower_wait_since_ms: None,
@@ -148,6 +151,8 @@ impl TierState {
             self.is_trim_due |= entry != self.entry;
             (self.entry, self.seen_revision) = (entry, image.tiers.revision);
             self.ending = image.tier_ending(id);
+            let reversal = image.mirrors.partition(id).filter(|it| !it.is_writable).and_then(|it| it.reversal);
+            self.is_copied_again = reversal.is_some_and(|it| it.cuts_tail && it.common_end == Offset::ZERO);
         }
         self.is_losing_replicas = image.partition(id).is_some_and(|view| !view.removing().is_empty());
         if !self.is_losing_replicas {

@@ -122,7 +122,7 @@ impl TierState {
     /// Returns whether a replica that was elected must first begin again at the tiered end, and notes that. The bucket
     /// wins, because consumers may have read it, and other replicas have dropped their copies.
     pub(crate) fn must_restart_to_lead(&mut self, copy: LocalCopy<'_>) -> bool {
-        let must_restart = self.is_ahead_of(copy.log) || self.differs_from(copy, true);
+        let must_restart = self.is_ahead_of(copy.log) || self.differs_from(copy, true) || self.has_missed_cut(copy.log);
         self.restart = if must_restart { Restart::Needed(Offset::ZERO) } else { Restart::No };
         must_restart
     }
@@ -133,6 +133,7 @@ impl TierState {
         let (log, has_records) = (copy.log, self.entry.is_some_and(|entry| entry.has_records()));
         let is_empty = log.log_start() == log.log_end();
         self.restart = match self.restart {
+            Restart::No | Restart::Needed(Offset::ZERO) if self.has_missed_cut(log) => Restart::Needed(Offset::ZERO),
             // Retention has removed the records from the bucket too, so the leader's next response is another.
             Restart::Needed(start) if !has_records && self.obsolete_end() >= start => Restart::No,
             Restart::Needed(start) => Restart::Needed(start),
@@ -178,6 +179,12 @@ impl TierState {
 
     pub(crate) fn end_restart(&mut self) {
         self.restart = Restart::Declined;
+    }
+
+    /// Whether an empty log still begins behind objects that a reversal has given up. No leader epoch shows that.
+    fn has_missed_cut(&self, log: &PartitionLog) -> bool {
+        let is_empty = log.log_start() == log.log_end();
+        self.is_copied_again && is_empty && self.entry.is_some_and(|entry| log.log_start() > entry.covered_end())
     }
 
     /// Whether the log ends below offsets that were uploaded or deleted.
