@@ -132,6 +132,24 @@ fn a_schedule_that_follows_its_recovered_source_keeps_its_pause() {
     }
 }
 
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_link_copies_no_offset_from_a_source_that_has_forked() {
+    let (east, west) = (Site::start("links-offsets-east", 3), Site::start("links-offsets-west", 1));
+    leave_first_node_behind(&east, &west, &east);
+    west.run("highwater mirror pause l");
+    recover_from_first_node(&east);
+    // A shorter source stops the partitions only after some seconds.
+    write(&east, "east", 5);
+    commit(&east.cluster, "readers", "whole", 105);
+    west.run("highwater mirror resume l");
+    wait_status(&west.cluster, "l", "the partition stops", |status| {
+        named(&status["topics"], "whole").to_string().contains("part at offset 100")
+    });
+    let copied = offset(&west, "readers", "whole");
+    assert!(copied <= Some(100), "{copied:?}");
+}
+
 /// Lets an unclean election lose the ten records that `write_lost` adds to each topic.
 fn lose_by_election(site: &Site, write_lost: impl FnOnce()) {
     for (topic, _) in TOPICS {

@@ -5,5 +5,6 @@ mod forming;
 mod history;
 mod links;
 mod replicas;
+mod reversals;
 mod table;
 mod way_back;
