@@ -122,6 +122,7 @@ fn unless_protected(image: &Image, given: &BrokerConfigs, change: ConfigChange) 
     for (topic, _) in image.stricter_retentions(given, &change) {
         image.require_unprotected(&topic.name, "it cannot get a shorter retention or begin to compact")?;
     }
+    image.check_protected_compaction(given, &change)?;
     Ok(change)
 }
 

@@ -26,7 +26,6 @@ use highwater_config::topic::TopicConfig;
 use highwater_ids::*;
 use highwater_metadata::command::DamageReport;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::update::{Update, Updates};
 use highwater_platform::{clock, threads};
@@ -445,21 +444,21 @@ async fn wait_until(at: Option<Instant>) {
 /// Resolves topic configs by one image, each topic once.
 struct Configs<'a> {
     image: &'a Image,
-    layers: ConfigLayers<'a>,
+    registry: &'a PartitionRegistry,
     resolved: BTreeMap<String, Arc<TopicConfig>>,
 }
 
 impl<'a> Configs<'a> {
     fn new(registry: &'a PartitionRegistry, image: &'a Image) -> Configs<'a> {
-        let layers = ConfigLayers::new(&image.configs, &registry.config.kafka, registry.node.broker);
-        Configs { image, layers, resolved: BTreeMap::new() }
+        Configs { image, registry, resolved: BTreeMap::new() }
     }
 
     fn of(&mut self, topic: &str) -> Arc<TopicConfig> {
         if let Some(known) = self.resolved.get(topic) {
             return known.clone();
         }
-        let config = Arc::new(hold::obeyed(self.image, topic, self.layers.topic_config(topic)));
+        let config = self.image.replica_config(&self.registry.config.kafka, self.registry.node.broker, topic);
+        let config = Arc::new(hold::obeyed(self.image, topic, config));
         self.resolved.insert(topic.to_string(), config.clone());
         config
     }

@@ -147,6 +147,12 @@ fn a_protected_topic_keeps_its_records_at_every_door() {
     let cluster = crate::tier::support::start("doors-protected", 1, &[url], &SETTINGS);
     cluster.create_topic("t", 1, 1, &[&TIERED[..], &["highwater.protected=true"]].concat());
     cluster.create_topic("plain", 1, 1, &[]);
+    cluster.create_topic(
+        "keyed",
+        1,
+        1,
+        &["highwater.protected=true", "cleanup.policy=compact", "min.compaction.lag.ms=60000"],
+    );
     let doors = Doors::of(&cluster);
     doors.shell.play(&[("seq 20 | highwater produce t", "")]);
     assert_eq!(doors.kafka_delete(&["t", "plain"]), [Some(PolicyViolation), None]);
@@ -164,12 +170,30 @@ fn a_protected_topic_keeps_its_records_at_every_door() {
         ("!highwater topic config set t cleanup.policy=compact", "is protected"),
         ("!highwater broker config set default log.retention.ms=1", "is protected"),
         ("!highwater broker config set 1 log.retention.bytes=1", "is protected"),
+        ("!highwater topic config unset keyed min.compaction.lag.ms", "is protected"),
+        ("!highwater broker config set default log.cleaner.delete.retention.ms=0", "is protected"),
         ("console preview-delete topic=t", "is protected"),
         ("!console delete-topic 'topic=t&confirm=t'", "is protected"),
         ("!console purge-topic 'topic=t&confirm=t'", "is protected"),
         ("!grep '\"losses\"' $AUDIT", ""),
         ("highwater topic config set t retention.ms=-1; highwater consume t -b -e | wc -l", "20"),
         ("highwater topic config set t highwater.protected=false; highwater topic delete t", "deleted"),
+    ]);
+}
+
+#[test]
+fn a_protected_topic_survives_a_move_to_a_broker_with_a_short_retention() {
+    let cluster = Cluster::start("doors-protected-move", 3, &["log.retention.check.interval.ms=100"]);
+    let shell = Doors::of(&cluster).shell;
+    shell.play(&[("highwater broker config set 3 log.retention.ms=1", "")]);
+    cluster.create_topic("t", 1, 1, &["highwater.protected=true"]);
+    cluster.create_topic("plain", 1, 1, &[]);
+    shell.play(&[
+        ("highwater topic reassign t -r 1 && seq 20 | highwater produce t", ""),
+        ("highwater topic reassign t -r 3 && highwater topic reassign plain -r 3", ""),
+        ("seq 20 | highwater produce plain", ""),
+        ("~echo left=$(highwater consume plain -b -e | wc -l)", "left=0"),
+        ("highwater consume t -b -e | wc -l", "20"),
     ]);
 }
 

@@ -35,12 +35,15 @@ impl Affected {
                 range(*topic, 0, *partitions);
             }
             Event::PartitionsAdded { topic, from, to, .. } => range(*topic, *from, *to),
-            Event::ConfigChanged { resource, .. } => match resource {
+            Event::ConfigChanged { resource, names } => match resource {
                 ConfigResource::Topic(name) => {
                     self.topics.insert(name.clone());
                 }
                 ConfigResource::BrokerDefault => self.all_configs = true,
-                ConfigResource::Broker(broker) => self.all_configs |= *broker == me,
+                // Protected topics obey the retention of other brokers too.
+                ConfigResource::Broker(broker) => {
+                    self.all_configs |= *broker == me || names.iter().any(|name| name.starts_with("log."))
+                }
                 ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => {}
             },
             Event::MirrorChanged { topic, .. } => {
