@@ -167,16 +167,6 @@ pub(crate) async fn fetch(
     Ok(fetched_one(peers.call(leader, FETCH_BY_ID..=FETCH_BY_ID, &request).await?))
 }
 
-/// Whether every copy from which the target may go on has the records below `end`: all replicas, and the bucket if the
-/// target uploads. The records must be [`settling_time`] old.
-pub(crate) fn is_safe(image: &Image, target: TopicPartition, end: Offset) -> bool {
-    let Some((topic, state)) = image.topic(target.topic).zip(image.partition(target)) else { return true };
-    let is_uploaded = image.tiers.partitions.get(&target).is_some_and(|entry| entry.covered_end() >= end);
-    state.leader.is_some()
-        && state.isr.len() == state.replicas.len()
-        && (is_uploaded || !image.configs.is_uploading(&topic.name))
-}
-
 pub(crate) fn settling_time(image: &Image, node: &NodeConfig, target: TopicPartition) -> Duration {
     let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
     match image.topic(target.topic).map(|topic| layers.topic_config(&topic.name).durability) {

@@ -18,6 +18,7 @@ pub mod bucket;
 pub mod config_layers;
 pub mod configs;
 mod consistency;
+pub mod copies;
 pub mod flows;
 mod footprint;
 mod forks;

@@ -2,8 +2,11 @@
 //!
 //! An entry of the journal, and the log's start, say that the target has certain records. If they were here before those
 //! records, a failover would deliver them nowhere. `sync/schedules.rs` watches the target, and releases offsets.
+//! The start also waits for all replicas of the target and for its bucket, as it does at the source.
 
-use highwater_ids::{LeaderEpoch, Offset};
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::copies::ONLY_BACKUP_MS_MAX;
 use highwater_records::batch::BatchAt;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -19,6 +22,16 @@ pub(crate) struct ScheduleGate {
     waits_since: Option<Instant>,
     /// A fetch would only bring the entry again that was refused.
     pub holds_fetches: bool,
+    /// The oldest and the newest released start that is not settled. Under steady deliveries the newest never is.
+    unsettled: Vec<ReleasedStart>,
+    settled_start: Offset,
+}
+
+struct ReleasedStart {
+    start: Offset,
+    /// The deliveries of all earlier records lie below these offsets.
+    target_ends: Vec<(TopicPartition, Offset)>,
+    since: Instant,
 }
 
 impl ScheduleGate {
@@ -50,8 +63,36 @@ impl ScheduleGate {
         self.waits_since.is_some()
     }
 
-    pub(crate) fn release(&mut self, epoch: LeaderEpoch, log: Range<Offset>) {
-        *self = ScheduleGate { released: Some((epoch, log)), ..ScheduleGate::default() };
+    pub(crate) fn release(
+        &mut self,
+        epoch: LeaderEpoch,
+        log: Range<Offset>,
+        target_ends: Vec<(TopicPartition, Offset)>,
+        now: Instant,
+    ) {
+        if log.start > self.unsettled.last().map_or(self.settled_start, |newest| newest.start) {
+            self.unsettled.truncate(1);
+            self.unsettled.push(ReleasedStart { start: log.start, target_ends, since: now });
+        }
+        (self.released, self.waits_since, self.holds_fetches) = (Some((epoch, log)), None, false);
+    }
+
+    /// Returns the offset below which each delivery is in all copies of the target, or is deleted there.
+    pub(super) fn settled_start(&mut self, image: &Image, schedule: &str, now: Instant) -> Offset {
+        let is_only_backup = image.configs.is_uploading(schedule)
+            && image.schedule_target(schedule).is_some_and(|target| !image.configs.is_uploading(target));
+        let is_settled = |released: &ReleasedStart| {
+            let stands_in =
+                is_only_backup && now < released.since + Duration::from_millis(ONLY_BACKUP_MS_MAX.unsigned_abs());
+            released.target_ends.iter().all(|(id, end)| {
+                *end <= image.purges.of(*id).last().map_or(Offset::ZERO, |purge| purge.offset)
+                    || (!stands_in && image.is_in_all_copies(*id, *end))
+            })
+        };
+        while self.unsettled.first().is_some_and(is_settled) {
+            self.settled_start = self.unsettled.remove(0).start;
+        }
+        self.settled_start
     }
 
     pub(super) fn problem(&self, now: Instant) -> Option<String> {

@@ -98,7 +98,8 @@ impl PartitionCopy {
     fn follow_start(&self, image: &Image, cursor: &Cursor, partition: &Partition, status: &PartitionStatus) {
         let mut start = self.meter.lock().source_start.min(status.high_watermark);
         if start > status.log_start && image.schedule_target(&self.topic).is_some() {
-            start = self.gate.lock().admit_start(cursor.source_epoch, start, clock::now());
+            let (mut gate, now) = (self.gate.lock(), clock::now());
+            start = gate.admit_start(cursor.source_epoch, start, now).min(gate.settled_start(image, &self.topic, now));
         }
         if start > status.log_start
             && matches!(cursor.phase, Phase::Copying { .. })

@@ -12,6 +12,7 @@ use crate::source::offsets::OffsetQuery;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Link;
+use highwater_platform::clock;
 use highwater_wire::error_code::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -70,7 +71,11 @@ impl HeldSchedules {
             let mut next = None;
             for mut held in before.remove(&copy.id).into_iter().chain([newest]) {
                 if is_here(&mut held) {
-                    copy.gate.lock().release(held.epoch, held.log);
+                    let image = context.quorum.image();
+                    let ends = held.target_ends.iter().filter_map(|((topic, number), end)| {
+                        Some((TopicPartition::new(*image.topic_ids.get(topic)?, *number), *end))
+                    });
+                    copy.gate.lock().release(held.epoch, held.log, ends.collect(), clock::now());
                     next = None;
                 } else {
                     next.get_or_insert(held);

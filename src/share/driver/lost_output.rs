@@ -3,7 +3,7 @@
 use super::{Driver, TICK, UntilClosed};
 use crate::partition::{PartitionState, SharePartition};
 use crate::receipts::{self, Receipt};
-use crate::transfer::{Series, is_safe, settling_time};
+use crate::transfer::{Series, settling_time};
 use highwater_metadata::history::Continuity;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
@@ -50,7 +50,8 @@ fn review(
         let Receipt { source, target, delivery_count } = receipt;
         match (image.continuity(source), image.continuity(target)) {
             (Continuity::PartsAt(_) | Continuity::OtherTopic, _) | (_, Continuity::OtherTopic) => {}
-            (_, Continuity::Same) if Some(place) <= last_aged && is_safe(image, target.partition, target.offset) => {}
+            (_, Continuity::Same)
+                if Some(place) <= last_aged && image.is_in_all_copies(target.partition, target.offset) => {}
             (Continuity::Same, Continuity::PartsAt(_)) if source.partition == share.source.id => {
                 state.machine.owe_letter(source.offset + -1, delivery_count, &state.rules);
                 share.has_dead_records.notify_one();

@@ -13,7 +13,9 @@ use crate::lookup::Piece;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::clock;
 use highwater_proto::metadata::schedule_entry::Kind;
-use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleStep, Transfer};
+use highwater_proto::metadata::{
+    ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleOutput, ScheduleStep, Transfer,
+};
 use highwater_records::batch::BatchAt;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Records;
@@ -37,7 +39,10 @@ pub(super) async fn append(
     entries: Vec<Kind>,
 ) -> Result<Offset, ScheduleError> {
     let mut bytes = Vec::new();
-    for kind in entries {
+    for mut kind in entries {
+        if let Some(output) = output_of(&mut kind) {
+            output.leader_epoch = epoch.0;
+        }
         let key = match kind {
             Kind::Step(_) => STEP,
             Kind::Checkpoint(_) => CHECKPOINT,
@@ -124,10 +129,22 @@ fn entry_in(piece: &Piece, found: &BatchAt, wanted: &[Key]) -> Result<Option<Kin
     let Some(record) = records.iter().next().transpose()? else { return Ok(None) };
     match record.key {
         Some(key) if wanted.iter().any(|wanted| wanted == key) => {
-            ScheduleEntry::decode(record.value.unwrap_or_default())
-                .map(|entry| entry.kind)
-                .map_err(|_| ScheduleError::Index(found.header.base_offset))
+            let entry = ScheduleEntry::decode(record.value.unwrap_or_default());
+            let mut kind = entry.map_err(|_| ScheduleError::Index(found.header.base_offset))?.kind;
+            if let Some(output) = kind.as_mut().and_then(output_of) {
+                output.is_copied |= output.leader_epoch != found.header.leader_epoch.0;
+            }
+            Ok(kind)
         }
         _ => Ok(None),
+    }
+}
+
+fn output_of(kind: &mut Kind) -> Option<&mut ScheduleOutput> {
+    match kind {
+        Kind::Step(ScheduleStep { output, .. }) | Kind::Checkpoint(ScheduleCheckpoint { output, .. }) => {
+            output.as_mut()
+        }
+        Kind::Block(_) => None,
     }
 }

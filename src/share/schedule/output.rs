@@ -3,13 +3,14 @@
 //! The target may go back to an older copy: a replica that was behind, or the bucket. So a step is *settled* only once
 //! all those copies have its records. Until then the log keeps them, and a backup of the log has them too.
 
-use crate::transfer::{self, is_safe, settling_time};
+use crate::transfer::{self, settling_time};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::topic::TopicConfig;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::copies::ONLY_BACKUP_MS_MAX;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_platform::clock;
@@ -21,8 +22,6 @@ use tokio::time::timeout;
 /// The most targets that steps have had since the last settled one. Only an operator changes the target.
 const TARGETS_MAX: usize = 8;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a schedule stands in for the backup of a target without retention. This is Kafka's default retention.
-const ONLY_BACKUP_MS_MAX: i64 = 7 * 24 * 3_600_000;
 const UNKNOWN_END: Offset = Offset(i64::MAX);
 
 #[derive(Default)]
@@ -52,8 +51,14 @@ impl Output {
         image.allows(Feature::JobPositions).then(|| self.stored.clone())
     }
 
-    pub(super) fn settled_end(&self) -> Offset {
-        Offset(self.stored.settled_end)
+    /// Steps that a link's source has settled count only as long as the target here has lost no records.
+    pub(super) fn settled_end(&self, has_target_forked: bool) -> Offset {
+        if self.stored.is_copied && has_target_forked { Offset::ZERO } else { Offset(self.stored.settled_end) }
+    }
+
+    /// Whether the newest step's target is a copy of this partition.
+    pub(super) fn is_former_target(&self, id: Option<TopicPartition>) -> bool {
+        id.is_some_and(|id| self.stored.former_targets.contains(&key_of(id)))
     }
 
     /// Notes the target of the next step.
@@ -62,6 +67,7 @@ impl Output {
             self.targets.retain(|id| *id != target);
             self.targets.insert(0, target);
             self.targets.truncate(TARGETS_MAX);
+            self.stored.former_targets.clear();
             self.stored.target_epoch = epoch_of(image, target).0;
         }
     }
@@ -73,7 +79,15 @@ impl Output {
 
     /// Notes that all unsettled steps were sent again while `target` had this epoch. Their records have new offsets.
     pub(super) fn note_repeated(&mut self, target: TopicPartition, epoch: LeaderEpoch, image: &Image) {
+        let last = self.targets.first().copied().filter(|last| *last != target).map(key_of);
+        let former = last.into_iter().chain(std::mem::take(&mut self.stored.former_targets));
         self.aim_at(target, image);
+        if image.mirrors.topics.contains_key(&target.topic) || !image.forks(target).is_empty() {
+            self.stored.former_targets = former.take(TARGETS_MAX).collect();
+        }
+        if std::mem::take(&mut self.stored.is_copied) {
+            self.stored.settled_end = 0;
+        }
         (self.stored.target_epoch, self.stored.waiting, self.aging) = (epoch.0, None, None);
     }
 
@@ -131,7 +145,7 @@ async fn is_mark_safe(mark: &mut OutputMark, (peers, node): (&Peers, &NodeConfig
         let is_only_backup = image.configs.is_uploading(schedule)
             && !image.configs.is_uploading(&topic.name)
             && stands_in_for(&layers.topic_config(&topic.name), age_ms);
-        let has_copies = |end| !is_only_backup && is_safe(&image, id, end);
+        let has_copies = |end| !is_only_backup && image.is_in_all_copies(id, end);
         if has_copies(end.map_or(UNKNOWN_END, Offset)) {
             continue;
         }

@@ -40,12 +40,13 @@ impl Task {
             return Ok((scheduler, problem(SendError::NoLeader(target.partition))));
         };
         // A restore and a failover give an older copy another id. A promotion loses nothing, and a deletion is meant.
-        let is_older_copy = match image.mirrors.topics.get(&target.topic) {
-            Some(mirror) => mirror.state != MirrorState::Promoted { by_failover: false },
-            None => !image.forks(target).is_empty(),
-        };
+        let mirror = image.mirrors.topics.get(&target.topic);
+        let is_failed_over = mirror.is_some_and(|it| it.state != MirrorState::Promoted { by_failover: false });
+        let seal = image.mirrors.partition(target).and_then(|it| it.seal).filter(|_| !is_failed_over);
+        let has_lost = has_forked(&image, target, seal.map_or(LeaderEpoch::NONE, |seal| seal.leader_epoch));
+        let is_older_copy = is_failed_over || has_lost;
         repetition.take_if(|pass| pass.target != target || has_forked(&image, target, pass.epoch));
-        let first = scheduler.output.settled_end().max(scheduler.log_start);
+        let first = scheduler.output.settled_end(has_lost).max(scheduler.log_start);
         let pass = repetition.get_or_insert(Repetition { target, epoch, next: first });
 
         let from = pass.next;
@@ -63,7 +64,9 @@ impl Task {
         for mut step in steps {
             match partition_of(&step.target) {
                 Some(own) if is_writable(&own) => {}
-                own if own == last && is_older_copy => step.target = Some(key_of(target)),
+                own if is_older_copy && (own == last || scheduler.output.is_former_target(own)) => {
+                    step.target = Some(key_of(target))
+                }
                 _ => continue,
             }
             let offsets = offsets_of(&step);
