@@ -1,13 +1,17 @@
 //! Decides which ACLs a link adds and removes here.
 //!
 //! The link's `copied_acls` hold two kinds of entries. An ACL itself stands there if the link added it, and the link
-//! removes no others. Its *receipt* stands there once the link has seen the ACL in force here. An ACL that has a
+//! may remove it. Its *receipt* stands there once the link has seen the ACL in force here. An ACL that has a
 //! receipt and is missing was revoked here, and is not added again.
+//!
+//! A former source has the originals of its new source's ACLs. So a reversed link also removes an ACL that has only a
+//! receipt, unless the clients of other topics depend on it.
 
 use highwater_metadata::access::acl::{
     Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
 };
 use highwater_metadata::access::principal::Principal;
+use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Link, MirrorState};
 use std::collections::BTreeSet;
@@ -55,10 +59,15 @@ impl AclChanges {
             }
             changes.new_receipts.push(receipt(acl));
         }
+        let staying = MovedClients::beside_reversal(image, link);
         for entry in link.copied_acls.iter().filter(|entry| is_in_scope(entry)) {
             match entry.entry.host.strip_prefix(RECEIPT_PREFIX) {
                 Some(host) if !source.contains(&with_host(entry, host.into())) => {
                     changes.old_receipts.push(entry.clone());
+                    let acl = with_host(entry, host.into());
+                    if staying.as_ref().is_some_and(|it| !it.depend_on(&acl)) && !link.copied_acls.contains(&acl) {
+                        changes.removed.push(acl);
+                    }
                 }
                 None if !source.contains(entry) && !moved.depend_on(entry) => changes.removed.push(entry.clone()),
                 _ => {}
@@ -77,6 +86,24 @@ impl<'a> MovedClients<'a> {
             is_of_link && (topic.is_promoted() || topic.state == MirrorState::FailingOver)
         });
         let topics = BTreeSet::from_iter(writable.filter_map(|(id, _)| Some(image.topic(*id)?.name.as_str())));
+        MovedClients::of_topics(image, link, topics)
+    }
+
+    /// Returns the clients of all topics that the link does not mirror. `None` unless it mirrors a reversed topic.
+    pub(super) fn beside_reversal(image: &'a Image, link: &Link) -> Option<MovedClients<'a>> {
+        let mirrors = || {
+            image
+                .mirrors
+                .topics_of(&link.name)
+                .filter(|(_, it)| !it.is_promoted() && it.state != MirrorState::FailingOver)
+        };
+        mirrors().find(|(_, topic)| topic.partitions.iter().any(|it| it.reversal.is_some()))?;
+        let mirrored = BTreeSet::from_iter(mirrors().map(|(id, _)| id));
+        let others = image.topics.values().filter(|topic| !mirrored.contains(&topic.id) && !is_internal(&topic.name));
+        Some(MovedClients::of_topics(image, link, others.map(|topic| topic.name.as_str()).collect()))
+    }
+
+    fn of_topics(image: &'a Image, link: &Link, topics: BTreeSet<&'a str>) -> MovedClients<'a> {
         let is_of_topics = |it: &ResourcePattern| it.resource_type == ResourceType::Topic && covers(it, &topics);
         let entries = image.access.acls.iter().filter(|(pattern, _)| is_of_topics(pattern)).flat_map(|(_, all)| all);
         let allowed = entries.filter(|entry| {

@@ -17,6 +17,7 @@ use highwater_metadata::access::acl::{
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::image::Image;
+use highwater_metadata::image::mirrors::Link;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_security::acl::validation::validate;
@@ -66,6 +67,29 @@ impl SourceAcls {
             found.withheld.extend(limited.map(|acl| (acl, denial.text.clone())));
         }
         found
+    }
+
+    /// Returns the permissions that only a former source has. They may have been revoked while the other cluster took
+    /// the writes. Each comes with whether the clients of other topics depend on it.
+    pub fn only_here(&self, scope: &AclScope<'_>, image: &Image, link: &Link) -> Vec<(Acl, bool)> {
+        let Some(staying) = MovedClients::beside_reversal(image, link) else { return Vec::new() };
+        let mut found = Vec::new();
+        for (pattern, entries) in &image.access.acls {
+            for entry in entries.iter().filter(|entry| entry.permission == Permission::Allow) {
+                let acl = Acl { pattern: pattern.clone(), entry: entry.clone() };
+                let is_known =
+                    self.acls.contains(&acl) || self.withheld.contains_key(&acl) || link.copied_acls.contains(&acl);
+                if !is_known && scope.has(&acl) && self.would_list(&acl) {
+                    let is_needed = staying.depend_on(&acl);
+                    found.push((acl, is_needed));
+                }
+            }
+        }
+        found
+    }
+
+    fn would_list(&self, acl: &Acl) -> bool {
+        self.has_subjects || acl.pattern.resource_type != ResourceType::Subject
     }
 
     /// Tells the operator about withheld permissions, unless this cluster has them all from another hand.
@@ -158,9 +182,8 @@ pub(crate) async fn copy(
     let mirrored = image.mirrors.topics_of(link).filter(|(_, topic)| !topic.is_promoted());
     let topics = mirrored.filter_map(|(id, _)| Some(image.topic(id)?.name.as_str())).collect();
     let scope = AclScope { topics, selection };
-    let is_listed = |acl: &Acl| found.has_subjects || acl.pattern.resource_type != ResourceType::Subject;
     let AclChanges { added, removed, new_receipts, old_receipts, lockouts } =
-        AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl) && is_listed(acl));
+        AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl) && found.would_list(acl));
     let note = |added: &[Acl], removed: &[Acl]| {
         let (added, removed) = (added.to_vec(), removed.to_vec());
         Intent::ChangeMirrors(vec![MirrorChange::NoteCopiedAcls { link: link.into(), added, removed }])
@@ -191,7 +214,18 @@ pub(crate) async fn copy(
             lockouts.len() - 1
         )
     });
-    Ok(found.withheld_problem(&scope, &context.quorum.image()).into_iter().chain(lockout).collect())
+    let mut only_here = found.only_here(&scope, &image, stored);
+    only_here.retain(|(acl, is_needed)| !is_needed && !removed.contains(acl));
+    let revoked = only_here.first().map(|(Acl { pattern, entry }, _)| {
+        format!(
+            "this cluster allows more than the source, which may have revoked that before the reversal ({} on {}, and \
+             {} more); `highwater mirror verify` lists the ACLs. Remove them here, or add them at the source",
+            entry.principal,
+            pattern.name,
+            only_here.len() - 1
+        )
+    });
+    Ok([found.withheld_problem(&scope, &context.quorum.image()), lockout, revoked].into_iter().flatten().collect())
 }
 
 #[cfg(test)]

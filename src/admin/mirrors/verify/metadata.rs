@@ -198,8 +198,16 @@ impl Comparison<'_> {
             outcome.note("ACLs", "not compared, because the link copies none");
             return Ok(());
         }
-        let theirs = acls::describe(&self.source).await?.unwrap_or_default();
+        let theirs = acls::describe(&self.source).await?;
         let scope = AclScope { topics: topics.keys().map(String::as_str).collect(), selection: &self.selection };
+        for (acl, is_needed) in theirs.iter().flat_map(|theirs| theirs.only_here(&scope, &self.image, &self.link)) {
+            let extra = format!("only this cluster has '{}'", sentence::write(&acl));
+            match is_needed {
+                true => outcome.note("ACLs", format!("{extra}; the clients of its other topics may need it")),
+                false => outcome.differs("ACLs", format!("{extra}; the source may have revoked it")),
+            }
+        }
+        let theirs = theirs.unwrap_or_default();
         for acl in theirs.acls.iter().filter(|acl| scope.has(acl)) {
             outcome.compared.acls += 1;
             if !acls::exists(&self.image, acl) {
