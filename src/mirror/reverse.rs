@@ -5,12 +5,10 @@
 use super::common_end::CommonEnd;
 use super::cutover::CutoverError;
 use super::engine::Engine;
-use super::source::client::{Source, Target};
-use super::source::error::SourceError;
 use super::source::metadata::SourceTopic;
 use super::source::offsets::{OFFSET_MAX, OffsetQuery};
+use super::source::origins::Origins;
 use super::sync::selection::Selection;
-use highwater_client::messages::topic_name;
 use highwater_ids::*;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::history::Position;
@@ -19,9 +17,6 @@ use highwater_metadata::image::mirrors::{Fault, LinkSettings, MirrorTopic};
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::mirror_change::{MirrorChange, ReversedTopic, TopicOrigin};
 use highwater_platform::clock;
-use highwater_wire::mirror_origin::MirrorOrigin;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_protocol::messages::{self, OffsetForLeaderEpochRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_COPY: &str = "has a namesake in the other cluster that is no copy of this one";
@@ -44,9 +39,6 @@ pub struct ReversePlan {
     without_origin: BTreeSet<TopicId>,
     are_named: bool,
 }
-
-/// A partition is missing if the other cluster gave an error for it.
-type Origins = BTreeMap<(String, i32), Option<MirrorOrigin>>;
 
 impl Engine {
     /// Asks the other cluster how much of the named topics it had copied. Without names it takes every selected topic of
@@ -81,7 +73,7 @@ impl Engine {
             |name: &&String| if names.is_empty() { selection.has_topic(name) } else { names.contains(name) };
         let pairs: Vec<(&Topic, &SourceTopic)> = metadata.topics.keys().filter(is_chosen).filter_map(pair).collect();
         let writable = Vec::from_iter(pairs.iter().map(|it| it.0).filter(|it| !image.mirrors.is_read_only(it.id)));
-        let origins = if writable.is_empty() { Origins::new() } else { origins(&source, &writable).await? };
+        let origins = source.origins(&writable, usize::MAX).await?;
 
         let (source_cluster_id, are_named) = (metadata.cluster_id.clone(), !names.is_empty());
         let mut plan = ReversePlan { source_cluster_id, are_named, ..ReversePlan::default() };
@@ -269,24 +261,4 @@ fn check_partitions(ours: &Topic, theirs: &SourceTopic) -> Result<(), &'static s
 fn reversals(link: &str, plan: &ReversePlan, cuts_tail: bool, is_chosen: impl Fn(&str) -> bool) -> Vec<MirrorChange> {
     let chosen = plan.topics.iter().filter(|(name, _)| is_chosen(name));
     chosen.map(|(_, topic)| MirrorChange::Reverse { link: link.into(), topic: topic.clone(), cuts_tail }).collect()
-}
-
-async fn origins(source: &Source, topics: &[&Topic]) -> Result<Origins, SourceError> {
-    let mut request = OffsetForLeaderEpochRequest::default().with_replica_id(messages::BrokerId(-1));
-    for ours in topics {
-        let mut topic = OffsetForLeaderTopic::default().with_topic(topic_name(&ours.name));
-        for number in (0..).take(ours.partitions.len()) {
-            let mut partition = OffsetForLeaderPartition::default().with_partition(number);
-            MirrorOrigin::ask(&mut partition);
-            topic.partitions.push(partition);
-        }
-        request.topics.push(topic);
-    }
-    let mut origins = Origins::new();
-    for topic in source.call(Target::Any, 4..=4, &request).await?.topics {
-        for partition in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
-            origins.insert((topic.topic.0.to_string(), partition.partition), MirrorOrigin::of(partition));
-        }
-    }
-    Ok(origins)
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Distance between the leader epochs of a source and those of its mirror. Java clients ignore metadata with a lower
 /// epoch than one that they have seen.
-pub(super) const EPOCH_DISTANCE: i32 = 100_000;
+pub const EPOCH_DISTANCE: i32 = 100_000;
 /// Producer ids from here on belong to a random base. Kafka counts its own from zero, and never gets this far.
 pub const PRODUCER_ID_BASE_MIN: i64 = 1 << 40;
 /// Ids stay below 2^53, so that tools which read JSON numbers as doubles keep every digit.
@@ -270,9 +270,9 @@ impl MirrorTopic {
         }
         if self.needs_new_copy {
             return Some(format!(
-                "topic '{name}' may have missed tombstones; `highwater mirror verify` counts the keys that differ. Delete \
-                 the topic here to copy it again, or fail over. If this happens again, raise delete.retention.ms at the \
-                 source"
+                "topic '{name}' has other keys than its source; `highwater mirror verify` counts them. If the source has \
+                 lost records, this may be their last copy: save them, or fail over. Otherwise it may have missed tombstones: \
+                 raise delete.retention.ms at the source, and delete the topic here to copy it again"
             ));
         }
         let mut faults = self.partitions.iter().enumerate().filter_map(|(at, partition)| Some((at, partition.fault?)));

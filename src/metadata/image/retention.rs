@@ -51,9 +51,10 @@ impl Image {
             let stricter = Retention { ms: lower(old.ms, new.ms), bytes: lower(old.bytes, new.bytes), compacts };
             (stricter != Retention::default()).then_some(stricter)
         };
-        // Retention applies neither to schedule topics nor to mirrors.
+        // Retention does not apply to schedule topics, and to a mirror only from its promotion on.
         (topics.into_iter())
-            .filter(|topic| self.schedule_target(&topic.name).is_none() && !self.mirrors.is_read_only(topic.id))
+            .filter(|topic| self.schedule_target(&topic.name).is_none())
+            .filter(|topic| !self.mirrors.is_read_only(topic.id) || self.is_protected(&topic.name))
             .filter_map(|topic| Some((&**topic, brokers.iter().find_map(|broker| on_broker(topic, *broker))?)))
             .collect()
     }

@@ -95,7 +95,16 @@ impl Dispatcher {
         self.failure = metadata.as_ref().err().cloned();
         let mut changes = Vec::new();
         let changed = match metadata {
-            Ok(metadata) => self.assign(&self.context.quorum.image(), &metadata, active, &mut changes),
+            Ok(metadata) => {
+                let image = self.context.quorum.image();
+                let changed = self.assign(&image, &metadata, active, &mut changes);
+                // Two topics that mirror each other would raise their floors in turns, until no epoch is left.
+                let rising = changes.iter().filter_map(rising_topic).filter_map(|id| image.topic(id));
+                let names = Vec::from_iter(BTreeSet::from_iter(rising.map(|topic| topic.name.clone())));
+                let loops = self.source.mirrors_of_ours(&image, &metadata, &names).await;
+                changes.retain(|change| rising_topic(change).is_none_or(|id| !loops.contains(&id)));
+                changed
+            }
             Err(error) => {
                 // Fetchers whose brokers still respond go on.
                 let is_silent = |copy: &&Arc<PartitionCopy>| copy.meter.lock().contact_ms() < clock::wall_ms() - 1_000;
@@ -198,6 +207,14 @@ impl Dispatcher {
             let fetcher = Fetcher::new(self.context.clone(), self.source.clone(), key.0, self.leaders_changed.clone());
             self.fetchers.insert(key, (sender, self.tasks.spawn(fetcher.run(receiver))));
         }
+    }
+}
+
+/// Returns the topic whose floor the change raises.
+fn rising_topic(change: &MirrorChange) -> Option<TopicId> {
+    match change {
+        MirrorChange::Report { partition, report: LeaderReport::SourceEpoch(_), .. } => Some(partition.topic),
+        _ => None,
     }
 }
 

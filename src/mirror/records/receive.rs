@@ -207,11 +207,10 @@ impl Receiver<'_> {
         match self.cursor.phase {
             Phase::Comparing { ours, .. } if !batches::continues(&ours, &first) => return Ok(self.fail(diverged)),
             // Compaction has removed the proof. A source that has lost our last records has other keys.
-            Phase::Comparing { ours, .. } if first.base_offset >= ours.end_offset() && self.is_compacted() => {
-                let mut keys = self.copy.keys.lock();
-                if !keys.is_in_doubt() {
-                    keys.doubt(ours.end_offset(), clock::now() + INHERITED_DOUBT_PAUSE);
-                }
+            Phase::Comparing { ours, .. }
+                if (first.base_offset, first.crc) != (ours.base_offset, ours.crc) && self.is_compacted() =>
+            {
+                self.copy.keys.lock().doubt(self.status.log_end, clock::now());
             }
             // The source's log may start inside a batch, and a log holds only whole ones.
             Phase::Skipping { from } => {
@@ -316,6 +315,8 @@ impl Receiver<'_> {
     /// Whether an operator has agreed to go on without the records that the source has deleted, or need not agree.
     fn may_give_up_records(&self) -> bool {
         let may_skip_from = self.image.mirrors.partition(self.copy.id).and_then(|it| it.may_skip_from);
+        let is_protected = self.image.is_protected(&self.copy.topic) && self.status.log_start < self.status.log_end;
+        let may_skip_from = may_skip_from.filter(|_| !is_protected);
         // Kafka Streams and schedules delete the records of these topics as soon as they have passed them on.
         may_skip_from >= Some(self.status.log_end) || self.copy.topic.ends_with("-repartition") || self.is_schedule()
     }

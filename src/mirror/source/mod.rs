@@ -4,6 +4,7 @@
 //! client: Source ─→ connection: TLS, versions, login, cluster id ─→ client::connection ─→ wire::guard
 //!   ├─ metadata: brokers, topics and leaders      └─ credentials: a file on this node
 //!   ├─ leaders: whether those leaders are deposed
+//!   ├─ origins: which topics are or were mirrors
 //!   ├─ producers: which partitions have transactions or dead letters
 //!   └─ offsets: ListOffsets, and single fetches
 //! ```
@@ -15,4 +16,5 @@ pub mod error;
 mod leaders;
 pub mod metadata;
 pub mod offsets;
+pub(crate) mod origins;
 mod producers;

@@ -14,6 +14,7 @@
 //! Each round compares the source with the image and makes up the difference, so any node can take over at any time.
 //! `selection` tells which names a link copies, and `pace` how fast the source grows. `write_ban` denies writes there,
 //! by the ACLs of `ban_marks`. `foreign_denials` finds the ACLs that must not be copied alone.
+//! `retention` holds back the configs that would delete the last copy of a record.
 
 mod acl_changes;
 pub mod acls;
@@ -28,6 +29,7 @@ pub mod groups;
 mod held_offsets;
 mod offsets;
 mod pace;
+mod retention;
 mod schedules;
 pub mod schemas;
 pub mod selection;

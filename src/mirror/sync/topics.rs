@@ -3,6 +3,7 @@
 use super::configs::{self, ConfigPlan};
 use super::context::SyncContext;
 use super::error::SyncError;
+use super::retention;
 use super::selection::Selection;
 use crate::source::client::Source;
 use crate::source::metadata::SourceTopic;
@@ -95,6 +96,7 @@ pub(crate) async fn copy(
     let names = grown.iter().map(|grown| grown.topic.clone()).collect();
     submit(context, names, Intent::GrowMirrorTopics { topics: grown }, &mut problems).await?;
 
+    problems.extend(retention::hold_back(context, source, &mut plans, &defaults).await?);
     // A topic may have been promoted without this node's knowledge, and its configs are then the operator's.
     if plans.iter().any(|(name, plan)| !configs::changes(&image, name, plan).is_empty()) {
         context.catch_up().await?;
@@ -116,7 +118,16 @@ pub(crate) async fn copy(
             overlooked.len() - 1
         )
     });
-    Ok(MetadataCopy { problems, left_behind: Vec::from_iter(left_behind) })
+    let loops = source.mirrors_of_ours(&image, &metadata, &described).await;
+    let mutual = loops.first().and_then(|id| image.topic(*id)).map(|first| {
+        format!(
+            "this cluster and its source mirror each other, so neither takes writes ({}, and {} more); a recovery may \
+             have undone a promotion. Run `highwater mirror promote` at the site that is to take the writes",
+            first.name,
+            loops.len() - 1
+        )
+    });
+    Ok(MetadataCopy { problems, left_behind: left_behind.into_iter().chain(mutual).collect() })
 }
 
 pub(crate) fn intent(name: &str, topic: &SourceTopic, selection: &Selection, plan: ConfigPlan) -> TopicIntent {

@@ -93,7 +93,15 @@ impl Change<'_> {
     }
 
     fn resume(&mut self, link: &str, topics: &[TopicId]) -> Result<(), MetadataError> {
-        for id in self.select(link, topics, "resumed", is_before_cutover)? {
+        let selected = self.select(link, topics, "resumed", is_before_cutover)?;
+        for id in &selected {
+            let mut partitions = self.image.mirrors.topics.get(id).into_iter().flat_map(|topic| &topic.partitions);
+            if partitions.any(|partition| matches!(partition.fault, Some(Fault::Overtaken { .. }))) {
+                self.image
+                    .require_unprotected(&self.name_of(*id), "its link cannot delete the records before a gap")?;
+            }
+        }
+        for id in selected {
             self.set_state(id, MirrorState::Mirroring);
             self.edit_topic(id, |topic| {
                 for partition in topic.partitions.iter_mut() {

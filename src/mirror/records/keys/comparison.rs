@@ -57,7 +57,13 @@ impl PartitionCopy {
             && self.may_be_marked(&context.quorum.image())
         {
             let (topic, partition) = (&*self.topic, self.id.partition);
-            logging::warn!(topic, partition, stale, missing, "a mirror has other keys than its source; copy it again");
+            logging::warn!(
+                topic,
+                partition,
+                stale,
+                missing,
+                "a mirror has other keys than its source; see `highwater mirror status`"
+            );
             let copy = self.clone();
             let mark = move || {
                 copy.cursor.lock().finding.get_or_insert(LeaderReport::MissedTombstones);
