@@ -6,5 +6,6 @@ mod history;
 mod links;
 mod replicas;
 mod reversals;
+mod running_links;
 mod table;
 mod way_back;

@@ -1,0 +1,148 @@
+//! A running link meets undone metadata, protection, revoked permissions and a backup that is behind.
+
+use super::table::events::recover_from_first_node;
+use super::table::site::Site;
+use crate::mirror::support::{assert_refused, create_link, mirror, read, wait_status};
+
+const CREATE: &str = "highwater topic create t --partitions 1";
+
+fn linked(name: &str, nodes: [u16; 2], script: &str) -> (Site, Site) {
+    let (east, west) = (Site::start(&format!("{name}-east"), nodes[0]), Site::start(&format!("{name}-west"), nodes[1]));
+    east.run(script);
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    (east, west)
+}
+
+fn wait_records(site: &Site, topic: &str, count: usize) {
+    site.wait_for(&format!(
+        "highwater consume {topic} --from-beginning --until-end >/dev/null
+        highwater consume {topic} --from-beginning --until-end | wc -l | grep -w {count}"
+    ));
+}
+
+fn wait_problem(site: &Site, text: &str) {
+    wait_status(&site.cluster, "l", text, |status| status.to_string().contains(text));
+}
+
+/// Returns the configs of the copy, after a round that has seen the source's present ones.
+fn copied_configs(east: &Site, west: &Site) -> String {
+    east.wait_for("highwater topic config set t max.message.bytes=77777");
+    west.wait_for("highwater topic describe t | grep max.message.bytes=77777")
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_undone_configs_of_a_source_do_not_reach_the_last_copy() {
+    let (east, west) = linked("undone-configs", [3, 1], &format!("{CREATE} --config cleanup.policy=compact,delete"));
+    east.wait_whole();
+    east.cluster.stop(1);
+    east.wait_for("highwater topic config set t cleanup.policy=delete retention.ms=-1");
+    west.wait_for("highwater topic describe t | grep retention.ms=-1");
+    east.run("seq 10 | highwater produce t");
+    wait_records(&west, "t", 10);
+    recover_from_first_node(&east);
+    let configs = copied_configs(&east, &west);
+    assert!(configs.contains("retention.ms=-1") && !configs.contains("compact"), "{configs}");
+    west.wait_for("highwater mirror reverse l t --cut-tail");
+    west.wait_for("highwater topic describe t | grep compact");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_link_neither_shortens_nor_purges_a_protected_copy() {
+    let (east, west) = linked("protected-copy", [1, 1], &format!("{CREATE}; seq 10 | highwater produce t"));
+    wait_records(&west, "t", 10);
+    west.run("highwater topic config set t highwater.protected=true");
+    east.run("highwater topic config set t retention.ms=3600000");
+    assert!(copied_configs(&east, &west).contains("retention.ms=604800000"));
+    assert_refused(&mirror(&west.cluster, &["promote", "l"]), "protected");
+    west.run("highwater topic config set t highwater.protected=false");
+    west.wait_for("highwater topic describe t | grep retention.ms=3600000");
+
+    west.run("highwater topic config set t highwater.protected=true");
+    west.cluster.stop(1);
+    east.run("seq 10 | highwater produce t; highwater topic purge t --yes");
+    west.cluster.start_node(1);
+    wait_problem(&west, "t-0 is stopped");
+    assert_refused(&mirror(&west.cluster, &["resume", "l", "t"]), "protected");
+    assert_eq!(read(&west.cluster, "t").len(), 10);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_former_source_removes_or_names_the_permissions_that_were_revoked() {
+    let script = format!("{CREATE}; for user in early late; do highwater acl add $user may read topic t; done");
+    let (east, west) = linked("revoked", [1, 1], &script);
+    west.wait_for("highwater mirror promote l");
+    west.run("highwater acl remove early may read topic t; highwater acl add fresh may read topic t");
+    east.run(&format!("highwater mirror reverse l --source {}", west.bootstrap()));
+    east.wait_for("highwater acl list | grep fresh");
+    assert_refused(&mirror(&east.cluster, &["verify", "l", "--wait", "1s"]), "early may read topic t");
+    west.run("highwater acl remove late may read topic t");
+    assert!(east.wait_for("highwater mirror promote l").contains("User:early on t"));
+    assert!(!east.run("highwater acl list").contains("late"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn sites_that_mirror_each_other_say_so_and_keep_their_epochs() {
+    let (east, west) = linked("mutual", [1, 3], &format!("{CREATE}; seq 10 | highwater produce t"));
+    wait_records(&west, "t", 10);
+    west.wait_whole();
+    west.cluster.stop(1);
+    west.wait_for("highwater mirror promote l");
+    east.run(&format!("highwater mirror reverse l --source {}", west.bootstrap()));
+    recover_from_first_node(&west);
+    [&east, &west].into_iter().for_each(|site| wait_problem(site, "mirror each other"));
+    east.run("highwater topic describe t | grep -w '20000.'");
+    west.wait_for("highwater mirror promote l");
+    west.run("seq 5 | highwater produce t");
+    wait_records(&east, "t", 15);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_copy_notices_the_keys_that_its_source_has_lost_and_compacted_over() {
+    let configs = "--config cleanup.policy=compact --config segment.ms=100 --config min.cleanable.dirty.ratio=0";
+    let (east, west) = linked("lost-keys", [3, 1], &format!("{CREATE} {configs}"));
+    east.wait_whole();
+    east.cluster.stop(1);
+    east.run("echo only:here | highwater produce t -k :");
+    wait_records(&west, "t", 1);
+    west.run("highwater mirror pause l");
+    recover_from_first_node(&east);
+    east.run("highwater cluster hold release --yes; echo key:first | highwater produce t -k :");
+    east.wait_for(
+        "echo key:later | highwater produce t -k :; highwater consume t --from-beginning --max 1 | grep later",
+    );
+    west.run("highwater mirror resume l");
+    wait_problem(&west, "this may be their last copy");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_copied_schedule_repeats_the_deliveries_that_a_replica_of_its_target_has_missed() {
+    let script = format!("{CREATE}; highwater topic create later --config highwater.schedule.target=t");
+    let (east, west) = linked("copied-steps", [1, 3], &script);
+    west.wait_for(
+        "highwater topic config set t min.insync.replicas=1 unclean.leader.election.enable=true
+        highwater topic reassign t -r 2,1",
+    );
+    west.wait_whole();
+    west.cluster.stop(1);
+    east.run("seq 10 | highwater produce later");
+    wait_records(&east, "later", 0);
+    // The entry of this delivery says that the others are settled.
+    east.run("echo 11 | highwater produce later");
+    wait_records(&west, "t", 11);
+    east.run("highwater topic config set later highwater.schedule.paused=true");
+    west.wait_for("highwater mirror promote l");
+    west.run("echo 12 | highwater produce later");
+    wait_records(&west, "t", 12);
+    west.cluster.kill(2);
+    west.cluster.start_node(1);
+    let delivered = west.wait_for("highwater consume t --from-beginning --until-end | grep -B99 -w 12");
+    assert_eq!(delivered.lines().count(), 12, "{delivered}");
+    west.cluster.start_node(2);
+    wait_records(&west, "later", 0);
+}
