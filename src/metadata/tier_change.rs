@@ -36,6 +36,9 @@ pub enum DisksFact {
     FinalStart(Offset),
     /// Every disk begins at the log start, so the partition gives up its objects.
     AllWhole,
+    /// The tiering ends, and the bucket lacks records of an elected log that shares its history only below this offset.
+    /// The partition gives up its objects, and goes on from that log.
+    FinalEnd(Offset),
 }
 
 impl From<DisksReport> for DisksChange {
@@ -45,6 +48,7 @@ impl From<DisksReport> for DisksChange {
             DisksFact::MoveIsSafe => Fact::MoveIsSafe(true),
             DisksFact::FinalStart(start) => Fact::FinalStart(start.0),
             DisksFact::AllWhole => Fact::AllWhole(true),
+            DisksFact::FinalEnd(end) => Fact::FinalEnd(end.0),
         };
         DisksChange {
             partition: Some(key_of(report.partition)),

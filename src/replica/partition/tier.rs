@@ -106,7 +106,13 @@ impl Partition {
     /// Returns the offsets whose records this disk has, and which are committed and decided.
     pub fn held_offsets(&self) -> Vec<Range<Offset>> {
         let image = self.node.image.load();
-        self.with_tier(|tier, copy| tier.held_offsets(copy, common_end(&image, self.id, copy))).unwrap_or_default()
+        let held = self.with_tier(|tier, copy| {
+            if !copy.role.is_leader() && copy.role.hint().leader == Some(self.node.broker) {
+                return tier.held_by_elected(copy, &image, self.id);
+            }
+            tier.held_offsets(copy, common_end(&image, self.id, copy))
+        });
+        held.unwrap_or_default()
     }
 
     /// Builds a segment from the first `bytes_max` of `offsets`. Returns `None` if this disk lacks them.
@@ -129,6 +135,9 @@ impl Partition {
 
     /// Returns the producers at the tiered end `end`, or `None` if there are none. Reads the disk.
     pub fn producers_at_tiered_end(&self, end: Offset) -> Result<Option<EndState>, ReadError> {
+        if !self.state.lock().role.is_leader() {
+            return Err(io::Error::other("the replica does not lead yet; run the command again").into());
+        }
         let readers = self.with_log(|log| (log.upload_source(), log.aborted(), log.config().clone()));
         let (source, aborted, config) = readers.ok_or_else(|| io::Error::other("the log is closed"))?;
         upload::state_again(&source, &aborted, end, &config)
@@ -212,6 +221,11 @@ impl Partition {
     /// Handles a leader that has the records at this log's end only in the bucket.
     pub(crate) fn on_moved_to_bucket(&self, epoch: LeaderEpoch, start: Offset) -> Result<(), FollowError> {
         if self.state.lock().is_filling(epoch) {
+            if self.with_tier(|tier, copy| tier.may_drop_for_fill(copy.log, start)) == Some(false) {
+                // The fetch is repeated until the bucket is seen to have the records.
+                self.change_tier(|_| {});
+                return Err(FollowError::Superseded);
+            }
             return self.on_out_of_range(epoch, start);
         }
         self.update(|state, actions| {

@@ -17,6 +17,8 @@ use std::time::Duration;
 const DOWNLOAD_BYTES_MIN: u64 = 64 << 20;
 /// After this time an empty follower fetches from the leader instead.
 const SHORTCUT_WAIT: Duration = Duration::from_secs(5);
+/// After this time the listed sizes suffice for a restart. A large log would otherwise not lead for hours.
+const CHECKSUMS_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(partition: Arc<Partition>, objects: CachedObjects, step: CopyStep) -> Result<(), StepError> {
     match step {
@@ -29,7 +31,10 @@ pub(crate) async fn run(partition: Arc<Partition>, objects: CachedObjects, step:
             let unreadable = checked.as_ref().err();
             let confirmed_end = unreadable.map_or(offsets.end, |unreadable| unreadable.offsets.start);
             let is_damaged = unreadable.is_some_and(|unreadable| unreadable.error.damaged_object().is_some());
-            partition.with_tier(|tier, _| tier.note_unconfirmed(is_damaged.then_some(confirmed_end)));
+            partition.with_tier(|tier, _| {
+                tier.note_unconfirmed(is_damaged.then_some(confirmed_end));
+                tier.note_seen_for_fill(confirmed_end);
+            });
             threads::spawn_blocking(move || partition.release(confirmed_end, clock::wall_ms())).await??;
             checked.map_err(kept)
         }
@@ -39,14 +44,17 @@ pub(crate) async fn run(partition: Arc<Partition>, objects: CachedObjects, step:
     }
 }
 
-/// Checks that the bucket has the records that a follower gives up by beginning at the tiered end: its own, and those
+/// Checks that the bucket has the records that a replica gives up by beginning at the tiered end: its own, and those
 /// that it does not copy from the leader. A reassignment would otherwise remove their last copy with the old replicas.
 pub(crate) async fn check_restart(
     partition: &Partition,
-    objects: &CachedObjects,
+    objects: Option<&CachedObjects>,
     entry: &TieredPartition,
-) -> Result<(), StepError> {
-    let mut given_up = partition.held_offsets();
+) -> Result<(), TierError> {
+    let uploaded = |held: Range<Offset>| held.start.max(entry.start)..held.end.min(entry.end());
+    let own = verify::joined(partition.held_offsets().into_iter().map(uploaded));
+    let Some(objects) = objects else { return if own.is_empty() { Ok(()) } else { Err(TierError::NoBucket) } };
+    let mut given_up = own.clone();
     let (skipped_start, is_shortcut) = partition.with_tier(|tier, _| tier.skipped_by_restart()).unwrap_or_default();
     given_up.extend(skipped_start.map(|start| start..entry.end()));
     let from = given_up.iter().map(|range| range.start).min().unwrap_or(entry.end()).max(entry.start);
@@ -63,7 +71,19 @@ pub(crate) async fn check_restart(
         given_up.iter().any(|range| range.start < offsets.end && offsets.start < range.end)
     };
     let checked = listed.and_then(|absent| absent.into_iter().find(matters).map_or(Ok(()), |found| Err(found.error)));
-    checked.inspect_err(|_| _ = partition.change_tier(|tier| tier.decline_shortcut())).map_err(StepError::CannotSkip)
+    checked.inspect_err(|_| _ = partition.change_tier(|tier| tier.decline_shortcut()))?;
+    // A leader that has dropped the records has compared their checksums.
+    if skipped_start.is_some() {
+        return Ok(());
+    }
+    let reading = async {
+        let entry = verify::readable_entry(&objects.remote.bucket, partition.id, *entry).await?;
+        for offsets in own {
+            verify::check_offsets(objects, &entry, offsets, true).await.map_err(|unreadable| unreadable.error)?;
+        }
+        Ok(())
+    };
+    tokio::time::timeout(CHECKSUMS_WAIT, reading).await.unwrap_or(Ok(()))
 }
 
 /// Downloads and checks the records that a move deletes from their last disk, and notes how far they are whole.

@@ -8,9 +8,10 @@ use crate::registry::PartitionRegistry;
 use highwater_client::inter_broker::Peers;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::tier_notes::Ending;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::intent::{Intent, IntentAnswer};
-use highwater_metadata::tier_change::TierChange;
+use highwater_metadata::tier_change::{DisksFact, DisksReport, TierChange};
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, threads};
 use highwater_tier::attempt::{AbandonedObjects, Attempt};
@@ -75,9 +76,10 @@ impl Jobs {
             }
             LocalStep::Restart { epoch, entry, is_elected } => {
                 let objects = self.objects(partition).ok();
-                // An elected replica does not wait for the store, because the partition would stay without a leader.
-                if let Some(objects) = objects.as_ref().filter(|_| !is_elected) {
-                    copies::check_restart(partition, objects, &entry).await?;
+                match copies::check_restart(partition, objects.as_ref(), &entry).await {
+                    Ok(()) => {}
+                    Err(error) if is_elected => return self.keep_elected_log(partition, epoch, error).await,
+                    Err(error) => return Err(StepError::CannotSkip(error)),
                 }
                 // An object is missing in the wrong store too.
                 let is_right_store = node
@@ -95,6 +97,31 @@ impl Jobs {
             LocalStep::EndTransactions { epoch, state } => {
                 local::end_transactions(partition.clone(), self.objects(partition)?, epoch, state).await
             }
+        }
+    }
+
+    /// Handles an elected log that may be the last copy of uploaded records. It waits for a repair of the bucket, or
+    /// leads as it is once the operator has given the bucket up.
+    async fn keep_elected_log(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        error: TierError,
+    ) -> Result<(), StepError> {
+        self.registry.node.remote.iter().for_each(|remote| remote.note_damage(&error));
+        let (image, id) = (self.registry.quorum.image(), partition.id);
+        if error.damaged_object().is_none() || image.tier_ending(id) != Some(Ending::FindingStart) {
+            return Err(StepError::CannotLead(error));
+        }
+        let view = image.partition(id).filter(|view| view.leader_epoch == epoch).ok_or(StepError::Outdated)?;
+        let fact = DisksFact::FinalEnd(partition.held_offsets().pop().ok_or(StepError::Outdated)?.end);
+        self.report_disks(DisksReport { partition: id, partition_epoch: view.partition_epoch, fact }).await
+    }
+
+    async fn report_disks(&self, report: DisksReport) -> Result<(), StepError> {
+        match self.registry.controller.submit(Intent::ReportDisks(report), ANSWER_TIMEOUT).await {
+            Ok(IntentAnswer::Results(results)) if results.iter().all(Result::is_ok) => Ok(()),
+            _ => Err(StepError::Outdated),
         }
     }
 
@@ -136,12 +163,7 @@ impl Jobs {
                 () = self.until_move_ends(partition.id, epoch) => Err(StepError::Outdated),
                 checked = self.check_for_move(partition, entry, offsets) => checked,
             },
-            DisksStep::Report(report) => {
-                match self.registry.controller.submit(Intent::ReportDisks(report), ANSWER_TIMEOUT).await {
-                    Ok(IntentAnswer::Results(results)) if results.iter().all(Result::is_ok) => Ok(()),
-                    _ => Err(StepError::Outdated),
-                }
-            }
+            DisksStep::Report(report) => self.report_disks(report).await,
         };
         if let Some(error) = outcome.as_ref().err().filter(|error| !matches!(error, StepError::Outdated)) {
             self.log_failure(partition, error);

@@ -124,6 +124,11 @@ pub(crate) enum StepError {
     Kept { from: Offset, error: TierError },
     #[error("this replica does not begin at the tiered end before it has seen the older records in the bucket: {0}")]
     CannotSkip(TierError),
+    #[error(
+        "the elected replica does not lead yet, because it may have the last copy of uploaded records: {0}; run \
+         `highwater tier repair --deep`, or turn the tiering off if the bucket is lost for good"
+    )]
+    CannotLead(TierError),
     #[error("the oldest records cannot be copied from node {holder}: {reason}")]
     Head { holder: BrokerId, reason: String },
     #[error("the log cannot be read: {0}")]

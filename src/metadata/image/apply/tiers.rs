@@ -72,6 +72,11 @@ impl Change<'_> {
                 let (start, revision) = (entry.start.max(Offset(*start)), entry.revision.saturating_add(1));
                 self.set_tier(id, TieredPartition { start, revision, ..entry });
             }
+            (Some(Fact::FinalEnd(end)), Some(Ending::FindingStart)) => {
+                let epoch = find(self.image, id)?.leader_epoch;
+                self.image.note_fork(id, epoch, Some(Offset(*end)));
+                self.give_up_objects(id, entry);
+            }
             (Some(Fact::AllWhole(_)), Some(Ending::Copying)) => {
                 self.give_up_objects(id, entry);
                 self.complete_move(id);

@@ -66,6 +66,8 @@ pub(crate) struct TierState {
     expired_local_end: Offset,
     /// The first offset that stays on the disk because its object is missing or damaged.
     unconfirmed_at: Option<Offset>,
+    /// The offsets that a damaged follower must still see in the bucket, before it drops them to reach its leader's disk.
+    unseen_for_fill: Option<Range<Offset>>,
     /// Set if the topic is no longer tiered. It comes from the image that `entry` is from.
     ending: Option<Ending>,
     /// The followers that this leader has sent to the bucket, and that have not fetched since.
@@ -131,6 +133,7 @@ impl TierState {
                 problem: None,
                 expired_local_end: Offset::ZERO,
                 unconfirmed_at: None,
+                unseen_for_fill: None,
                 copy_problem: None,
                 ending: None,
                 stranded: Vec::new(),
@@ -168,6 +171,7 @@ impl TierState {
         (self.wanted_start, self.restart) = (Offset::ZERO, Restart::No);
         (self.pending_since_ms, self.follower_wait_since_ms, self.problem) = (None, None, None);
         (self.seen_for_move, self.move_problem) = (Range::default(), None);
+        self.unseen_for_fill = None;
         self.stranded.clear();
     }
 

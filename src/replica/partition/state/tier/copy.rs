@@ -6,6 +6,8 @@ use crate::context::ReplicaContext;
 use crate::tiering::steps::CopyStep;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::history::Position;
+use highwater_metadata::image::Image;
 use highwater_metadata::image::tier_notes::Ending;
 use highwater_metadata::image::tiers::TieredPartition;
 use std::io;
@@ -29,6 +31,11 @@ impl TierState {
     fn plan_copy_step(&self, copy: LocalCopy<'_>, node: &ReplicaContext, now_ms: i64) -> Option<CopyStep> {
         let log = Some(copy.log).filter(|log| !log.is_offline())?;
         let (entry, log_start) = (self.readable(log)?, log.log_start());
+        let unseen = self.unseen_for_fill.clone().unwrap_or_default();
+        let offsets = log_start.max(entry.start)..unseen.end.min(entry.end());
+        if !unseen.is_empty() && !offsets.is_empty() && self.ending.is_none() && node.trusts_bucket() {
+            return Some(CopyStep::Release { entry, offsets, is_deep: false, unconfirmed_at: self.unconfirmed_at });
+        }
         if self.tiering.downloads {
             let is_due = entry.start < log_start && !self.is_ahead_of(log) && self.has_history_of(copy);
             let is_due = is_due && self.ending != Some(Ending::FindingStart);
@@ -52,6 +59,18 @@ impl TierState {
     /// Notes the first offset that the bucket was found to lack, or that it lacks none.
     pub(crate) fn note_unconfirmed(&mut self, offset: Option<Offset>) {
         self.unconfirmed_at = offset;
+    }
+
+    /// Whether a damaged follower may drop its records below `leader_start`. If not, it has the bucket checked for them.
+    pub(crate) fn may_drop_for_fill(&mut self, log: &PartitionLog, leader_start: Offset) -> bool {
+        let from = self.unseen_for_fill.take().unwrap_or_default().start.max(log.log_start()).max(self.deleted_end());
+        // The end of tiering waits for this replica, and its bucket may be lost.
+        self.unseen_for_fill = Some(from..leader_start).filter(|unseen| !unseen.is_empty() && self.ending.is_none());
+        self.unseen_for_fill.is_none()
+    }
+
+    pub(crate) fn note_seen_for_fill(&mut self, end: Offset) {
+        self.unseen_for_fill.iter_mut().for_each(|unseen| unseen.start = end);
     }
 
     pub(crate) fn unconfirmed_at(&self) -> Option<Offset> {
@@ -96,8 +115,9 @@ impl TierState {
         copy @ LocalCopy { log, .. }: LocalCopy<'_>,
         common_end: Offset,
     ) -> Vec<Range<Offset>> {
-        // No fork explains a log that differs from the bucket below it.
-        let is_unexplained = common_end >= self.tiered_end() && self.differs_from(copy, copy.role.is_in_sync());
+        // A log may differ from the bucket only above a fork, or above its high watermark.
+        let is_unexplained =
+            common_end.min(copy.high_watermark) >= self.tiered_end() && self.differs_from(copy, copy.role.is_in_sync());
         if log.is_offline() || is_unexplained {
             return Vec::new();
         }
@@ -105,6 +125,20 @@ impl TierState {
         let end = if self.has_history_of(copy) { stable } else { stable.min(common_end) };
         let (from, to) = log.damage().filter(|damage| !damage.is_cut()).map_or((end, end), |it| (it.from, it.to));
         [start..from.min(end), to.max(start)..end].into_iter().filter(|range| !range.is_empty()).collect()
+    }
+
+    /// As [`TierState::held_offsets`], for a replica that is elected and does not lead yet. Nobody else closes the fork of
+    /// its election, or raises its high watermark.
+    pub(crate) fn held_by_elected(
+        &self,
+        copy: LocalCopy<'_>,
+        image: &Image,
+        partition: TopicPartition,
+    ) -> Vec<Range<Offset>> {
+        let offset = if self.is_ahead_of(copy.log) { copy.log.log_end() } else { copy.high_watermark };
+        let epoch = copy.log.epoch_at(offset + -1).unwrap_or(LeaderEpoch::NONE);
+        let end = image.continued(Position { partition, epoch, offset });
+        self.held_offsets(LocalCopy { high_watermark: end, ..copy }, end)
     }
 
     /// Whether no unclean election can have given the log's offsets to other records.
