@@ -88,15 +88,18 @@ pub fn abandoned_revisions(saved: TieredPartition) -> Range<u64> {
     saved.revision.saturating_add(1)..saved.revision.saturating_add(REVISION_DISTANCE + 1)
 }
 
-/// Returns the groups' offsets, capped at the ends of the restored partitions. A higher offset would skip new records.
+/// Returns the groups' offsets, moved into the restored partitions. An offset outside of them would skip records.
 pub fn offsets(contents: &Contents) -> Vec<TopicOffsets> {
     let by_name: BTreeMap<&str, &SavedTopic> = topics(contents).map(|topic| (topic.name.as_str(), topic)).collect();
     let capped = contents.offsets.values().flatten().filter_map(|saved| {
         let topic = by_name.get(saved.topic.as_str())?;
         let partitions = saved.partitions.iter().filter_map(|committed| {
             let partition = topic.partitions.get(usize::try_from(committed.partition).ok()?)?;
-            let end = partition.tiered.map_or(Offset::ZERO, |tiered| tiered.covered_end());
-            Some(PartitionOffset { offset: committed.offset.min(end.0), ..committed })
+            let tiered = partition.tiered.unwrap_or_default();
+            // A negative offset stands for none.
+            let offset = Offset(committed.offset);
+            let offset = if offset < Offset::ZERO { offset } else { offset.max(tiered.start) };
+            Some(PartitionOffset { offset: offset.min(tiered.covered_end()).0, ..committed })
         });
         Some(TopicOffsets { group: saved.group.clone(), topic: saved.topic.clone(), partitions: partitions.collect() })
     });

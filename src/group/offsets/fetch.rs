@@ -56,17 +56,28 @@ impl Coordinator {
         }
     }
 
-    /// Returns the log starts of the `wanted` partitions, if the group may have lost commits. With a missing offset, or an
-    /// old one below the start, a consumer with `auto.offset.reset=latest` would skip all waiting records.
+    /// Returns the log starts of the `wanted` partitions, where the group may have lost commits or was set back. With a
+    /// missing offset, or one below the start, a consumer with `auto.offset.reset=latest` would skip all waiting records.
     pub async fn fallback_offsets(
         &self,
         group: &str,
         wanted: impl FnOnce() -> Vec<TopicPartition>,
     ) -> Result<FallbackOffsets, GroupError> {
+        let (image, mut wanted) = (self.runtime.image(), wanted());
         if !self.runtime.has_lost_progress(&*self.runtime.partition_of(group)?, group) {
+            let found = self.find(group)?;
+            let stored = |id: TopicPartition| {
+                found.as_ref()?.1.lock().offsets.get_current(&image, &image.topic(id.topic)?.name, id.partition)
+            };
+            wanted.retain(|id| {
+                set_back_end(&image, *id)
+                    .is_some_and(|end| stored(*id).is_some_and(|it| (0..=end.0).contains(&it.offset)))
+            });
+        }
+        if wanted.is_empty() {
             return Ok(FallbackOffsets::new());
         }
-        let (image, wanted) = (self.runtime.image(), BTreeSet::from_iter(wanted()));
+        let wanted = BTreeSet::from_iter(wanted);
         let ends = self.log_ends(wanted.iter().copied().map(Question::of).collect()).await;
         // An offline partition does not hold up the consumer's other ones if the image tells where it will begin.
         let offline_start = |id: TopicPartition| {
@@ -154,6 +165,12 @@ impl Coordinator {
         }
         Ok(fetched)
     }
+}
+
+/// Returns the highest offset to which a fork or a switch of sites may have set a group back.
+fn set_back_end(image: &Image, id: TopicPartition) -> Option<Offset> {
+    let copied_end = image.mirrors.partition(id).and_then(|mirror| mirror.seal).map(|seal| seal.end);
+    image.forks(id).into_iter().filter_map(|fork| fork.offset).chain(copied_end).max()
 }
 
 /// Tells whether a consumer finds the open forks itself, when it checks this offset's epoch at the leader (KIP-320).
