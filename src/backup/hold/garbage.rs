@@ -28,10 +28,8 @@ async fn read(cluster: &TierCluster, image: &Image) -> Result<HoldReport, Status
     let bucket = cluster.local.bucket()?;
     let mut older = storage::list(bucket).await.map_err(refused)?;
     older.retain(|listed| listed.number <= image.tiers.bucket.inherited_checkpoint);
-    // After a restore, the newest checkpoint only repeats the restored one.
-    let numbers = BTreeSet::from_iter(older.iter().rev().take(2).chain(older.first()).map(|listed| listed.number));
     let (mut topics, mut restored) = (BTreeSet::new(), Vec::new());
-    for number in numbers.into_iter().rev() {
+    for number in older.iter().rev().map(|listed| listed.number) {
         let checkpoint = match storage::read(bucket, number).await {
             Err(CheckpointError::Damaged(_)) => continue,
             read => read.map_err(refused)?,
