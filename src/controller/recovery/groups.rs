@@ -6,7 +6,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::encoding::digest;
-use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, is_internal, partition_for};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::{self, HoldPart};
 use highwater_metadata::internal_topic::InternalTopic;
@@ -101,4 +101,36 @@ pub(super) fn adopt_offsets(
         }
     }
     warnings
+}
+
+/// Warns of topics that may lack the results of work which surviving offsets count as done.
+pub(super) fn lost_results(image: &Image, recovery: &Recovery) -> Option<String> {
+    let short = recovery.topics.values().filter(|topic| {
+        !is_internal(&topic.name)
+            && topic.partitions.iter().any(|it| matches!(it.verdict(), Verdict::Lost | Verdict::MayBeMissing))
+    });
+    let short = BTreeSet::from_iter(short.map(|topic| &topic.name));
+    (!short.is_empty() && image.topic_ids.contains_key(OFFSETS_TOPIC)).then(|| {
+        format!(
+            "A job whose offsets have survived does not write its lost results again. Before it starts, set its group \
+             back with `highwater group reset-offsets` if it writes to one of these topics: {}.",
+            first_listed(short, NAMED_MAX)
+        )
+    })
+}
+
+/// Warns of the groups that a newer checkpoint lacks. They stay, because a checkpoint does not tell a deleted group from
+/// one whose coordinator was silent.
+pub(super) fn returned(before: &Image, saved: Option<&SavedState>) -> Option<String> {
+    let saved = saved.filter(|saved| saved.is_newer)?;
+    let known = BTreeSet::from_iter(saved.checkpoint.contents.offsets.values().flatten().map(|it| &it.group));
+    let returned = Vec::from_iter(before.groups.groups.keys().filter(|group| !known.contains(group)));
+    (!returned.is_empty()).then(|| {
+        format!(
+            "Checkpoint {} has no offsets of these groups, which keep their surviving ones: {}. If you had deleted \
+             one, repeat `highwater group delete` before its consumers start.",
+            saved.number,
+            first_listed(returned, NAMED_MAX)
+        )
+    })
 }

@@ -31,8 +31,8 @@ pub(super) fn merge(image: &mut Image, view: &BucketView, files: BrokerFiles) ->
             image.tiers.bucket.ownership = Ownership::Lost { to: image.cluster_id };
             warnings.push(format!(
                 "The bucket is left alone, because {why}. Nothing is adopted from its checkpoints. Uploads stop, and \
-                 old records may be unreadable. Better mend that first; else `highwater tier claim` takes the bucket \
-                 later."
+                 old records may be unreadable. Better mend that first. If the lost nodes went on, a later \
+                 `highwater tier claim` needs --accept-loss, and gives up their uploads."
             ));
         }
         BucketView::Read { store_id, newest_number, saved } => {

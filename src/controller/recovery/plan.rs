@@ -15,7 +15,7 @@ use highwater_metadata::image::topics::Topic;
 use highwater_metadata::levels::{Feature, LEVEL_FEATURE, Level};
 use highwater_proto::cluster::{Examination, Member, ReplicaEnds};
 use highwater_proto::metadata::recovered_partition::Verdict;
-use highwater_proto::metadata::{Node, RecoveredTopic, Recovery};
+use highwater_proto::metadata::{Node, RecoveredPartition, RecoveredTopic, Recovery};
 use highwater_text::words::{counted, named};
 use highwater_tier::checkpoint::supplement::SavedConfigs;
 use std::collections::BTreeMap;
@@ -83,6 +83,7 @@ pub fn make(facts: PlanFacts) -> Plan {
     let log_on = |broker: BrokerId, id: TopicPartition| logs.get(&broker)?.replicas.get(&id).copied();
     let short = saved.map(|saved| results::short_topics(&image, &recovery, saved, log_on)).unwrap_or_default();
     warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved, short));
+    warnings.extend(groups::lost_results(&image, &recovery).into_iter().chain(groups::returned(&before, saved)));
     warnings.extend(level_and_hold(before.level(), image.level(), &examinations));
     recovery.warnings = warnings;
     recovery.token = token(&image, &recovery, &roster, checkpoint);
@@ -125,7 +126,14 @@ fn judge_topic(before: &Image, image: &Image, topic: &Topic, logs: &BTreeMap<Bro
         });
         let tiered_end = image.tiers.partitions.get(&id).map_or(0, |tiered| tiered.covered_end().0);
         let [old, new] = [before, image].map(|it| it.effective_min_isr(&topic.name, partition.counted_replicas()));
-        judge(partition, old.min(new), tiered_end, &Vec::from_iter(surviving))
+        let judged = judge(partition, old.min(new), tiered_end, &Vec::from_iter(surviving));
+        // The lost nodes may have ended the tiering, after the survivor had left its older records to the bucket.
+        let log = judged.leader.and_then(|leader| logs.get(&BrokerId(leader))?.replicas.get(&id));
+        let uploaded = before.tiers.partitions.get(&id).filter(|it| it.has_records() && it.end().0 > tiered_end);
+        match uploaded.map(|it| it.start.0.max(tiered_end)).filter(|from| log.is_some_and(|log| log.start > *from)) {
+            Some(missing_from) => RecoveredPartition { verdict: Verdict::MayBeMissing.into(), missing_from, ..judged },
+            None => judged,
+        }
     });
     RecoveredTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
