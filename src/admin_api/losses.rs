@@ -164,18 +164,21 @@ pub fn of_mirror(name: &str, links: Option<&DescribeMirrorsResponse>) -> Option<
 
 /// Finds the records that the end of tiering deletes. `described` is `None` if the node does not tell.
 pub fn of_bucket(topic: &str, described: Option<&DescribeTierResponse>, keeps_fullest: bool) -> Option<Loss> {
-    let advice = format!("`highwater tier disable {}` keeps them.", operand(topic));
+    let advice = format!("`highwater tier disable {}` keeps them, if the bucket still has them.", operand(topic));
     let Some(described) = described else {
         let words =
             format!("turning the tiering off deletes the records of {topic} that only the bucket has. {advice}");
         return loss(LossKind::Tiered, None, words);
     };
-    let (mut lost, mut fullest) = (Vec::new(), Vec::new());
+    let (mut lost, mut fullest, mut is_certain) = (Vec::new(), Vec::new(), true);
     // A node of release 0.4 tells no disks.
     let by_partition = described.disks.chunk_by(|a, b| a.partition == b.partition).chain(std::iter::repeat(&[][..]));
     for (one, disks) in described.partitions.iter().zip(by_partition) {
         // A silent replica may lack all records. Below level 6 any replica may lead next, and its start then counts.
-        let starts = disks.iter().map(|disk| disk.start).chain([one.log.as_ref().map(|log| log.local_start)]);
+        // A log that ends below the leader's disk is dropped.
+        let leader = disks.iter().find(|disk| Some(disk.node) == one.leader);
+        let joined = disks.iter().filter(|disk| disk.end.is_none() || disk.end >= leader.and_then(|it| it.start));
+        let starts = joined.map(|disk| disk.start).chain([one.log.as_ref().map(|log| log.local_start)]);
         let starts = starts.map(|start| start.unwrap_or(i64::MAX));
         let kept_from = if keeps_fullest { starts.min() } else { starts.max() };
         let end = kept_from.unwrap_or(i64::MAX).min(one.tiered_end);
@@ -185,10 +188,21 @@ pub fn of_bucket(topic: &str, described: Option<&DescribeTierResponse>, keeps_fu
                 fullest.push(format!("node {node} has {topic}-{} from offset {start} on", one.partition));
             }
             lost.push(TierRange { topic: topic.into(), partition: one.partition, start: one.start, end });
+            is_certain &= disks.iter().all(|disk| disk.start.is_some());
+        }
+        // An elected replica may be behind the bucket.
+        if let Some(start) = leader.and_then(|it| it.end).map(|own| own.max(end)).filter(|own| *own < one.tiered_end) {
+            lost.push(TierRange { topic: topic.into(), partition: one.partition, start, end: one.tiered_end });
         }
     }
+    let condition = if is_certain || !keeps_fullest {
+        ""
+    } else {
+        " It waits for the silent replicas, and keeps the records that those have."
+    };
+    let verb = if is_certain { "deletes" } else { "may delete" };
     let mut words =
-        format!("turning the tiering off deletes {}, which not all replicas have. {advice}", in_words(&lost));
+        format!("turning the tiering off {verb} {}, which not all replicas have. {advice}{condition}", in_words(&lost));
     if !fullest.is_empty() {
         words += &format!(
             " If the bucket is lost, first leave each partition only its fullest replica with `highwater topic \
@@ -202,6 +216,22 @@ pub fn of_bucket(topic: &str, described: Option<&DescribeTierResponse>, keeps_fu
 #[cfg(test)]
 mod tests {
     use super::*;
+    use highwater_proto::admin::{TierDisk, TierPartition};
+
+    #[test]
+    fn the_end_of_tiering_counts_only_the_disks_that_stay() {
+        let words = |held: [Option<(i64, i64)>; 2]| {
+            let disks = (1..).zip(held.map(Option::unzip));
+            let disks = disks.map(|(node, (start, end))| TierDisk { node, start, end, ..Default::default() }).collect();
+            let partitions = vec![TierPartition { leader: Some(1), tiered_end: 30, ..Default::default() }];
+            let described = DescribeTierResponse { partitions, disks, ..Default::default() };
+            of_bucket("t", Some(&described), true).map(|loss| loss.description).unwrap_or_default()
+        };
+        assert_eq!(words([Some((20, 30)), Some((0, 25))]), "");
+        assert!(words([Some((20, 30)), None]).contains("may delete offsets 0 to 19"));
+        assert!(words([Some((20, 30)), Some((0, 10))]).contains("deletes offsets 0 to 19"));
+        assert!(words([Some((0, 10)), None]).contains("deletes offsets 10 to 29"));
+    }
 
     #[test]
     fn silent_links_give_only_a_warning() {

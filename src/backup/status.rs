@@ -108,7 +108,8 @@ pub(crate) async fn disks(cluster: &TierCluster, name: &str) -> Result<Vec<TierD
         for &BrokerId(node) in &view.replicas {
             let copy = copies.get(&(partition, node));
             let has_last_copy = copy.is_some_and(|copy| copy.has_last_copy);
-            disks.push(TierDisk { partition, node, start: copy.map(|copy| copy.log_start), has_last_copy });
+            let end = copy.and_then(|copy| copy.held.last()).map(|held| held.end);
+            disks.push(TierDisk { partition, node, start: copy.map(|copy| copy.log_start), has_last_copy, end });
         }
     }
     Ok(disks)
