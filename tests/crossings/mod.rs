@@ -3,6 +3,7 @@
 mod doors;
 mod forming;
 mod history;
+mod last_copies;
 mod links;
 mod replicas;
 mod reversals;

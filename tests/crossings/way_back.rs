@@ -17,14 +17,14 @@ const SINGLE_OFFSETS: [&str; 3] = ["offsets.topic.num.partitions=3", "offsets.to
 /// Each has another one of three partitions of `__consumer_offsets`.
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 
-fn bucket() -> (TempDir, [String; 1]) {
+pub(super) fn bucket() -> (TempDir, [String; 1]) {
     let directory = tempfile::tempdir().unwrap();
     let store = [format!("highwater.tier.url={}", directory.path().display())];
     (directory, store)
 }
 
 /// Repeats a command through a node until it succeeds.
-fn until_ok(cluster: &Cluster, node: u16, command: &str) -> String {
+pub(super) fn until_ok(cluster: &Cluster, node: u16, command: &str) -> String {
     let mut last_error = String::new();
     wait_for(command, DEADLINE, || {
         let finished = cluster.cli(node, &Vec::from_iter(command.split(' ')));
@@ -37,7 +37,7 @@ fn until_ok(cluster: &Cluster, node: u16, command: &str) -> String {
 }
 
 /// Writes records that are years old, all with one key.
-fn produce_old(cluster: &Cluster, topic: &str, partition: i32, numbers: Range<u64>) {
+pub(super) fn produce_old(cluster: &Cluster, topic: &str, partition: i32, numbers: Range<u64>) {
     let mut client = ClientConfig::new();
     client.set("bootstrap.servers", cluster.bootstrap()).set("log_level", "0").set("batch.num.messages", "10");
     let producer: BaseProducer = client.create().unwrap();
@@ -48,7 +48,7 @@ fn produce_old(cluster: &Cluster, topic: &str, partition: i32, numbers: Range<u6
     producer.flush(DEADLINE).unwrap();
 }
 
-fn lose_majority(cluster: &Cluster) {
+pub(super) fn lose_majority(cluster: &Cluster) {
     for node in [2, 3] {
         cluster.kill(node);
         fs::remove_dir_all(cluster.node_dir(node).join("data")).unwrap();
@@ -56,7 +56,7 @@ fn lose_majority(cluster: &Cluster) {
 }
 
 /// Recovers from node 1, which it starts if need be. Returns the plan's warnings.
-fn recover(cluster: &Cluster) -> String {
+pub(super) fn recover(cluster: &Cluster) -> String {
     std::thread::scope(|scope| {
         // This command waits for a node that is ready only after the recovery.
         scope.spawn(|| cluster.dev(&["start", "1"]));
