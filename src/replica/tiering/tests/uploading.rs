@@ -10,6 +10,7 @@ use highwater_log::partition::reader::Remaining;
 use highwater_log::partition::scrub::ScrubCursor;
 use highwater_metadata::command::{Command, MetadataError};
 use highwater_platform::store::StoreErrorKind;
+use highwater_records::builder::BatchBuilder;
 use highwater_records::control::Outcome;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -250,5 +251,46 @@ async fn no_disk_drops_records_that_the_bucket_has_lost() {
             world.replicate().await;
             assert_eq!(world.partition(broker).held_offsets()[0], Offset(0)..Offset(100));
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_log_that_is_behind_or_has_a_tail_keeps_the_records_that_the_bucket_has_lost() {
+    for tail in [0, 200] {
+        let mut world = World::new(&[]).await;
+        world.produce(0..10).await;
+        (0..tail).for_each(|_| drop(world.append(BatchBuilder::new(), 0, "lost", None)));
+        world.elect(2, &[2, 3], false);
+        world.produce(10..100).await;
+        world.sync().await;
+        let objects = world.store.list("topics", None).await.unwrap().into_iter().map(|object| object.name);
+        world.store.delete(objects.collect()).await.unwrap();
+        assert_eq!(world.partition(1).held_offsets().pop(), Some(Offset(0)..Offset(10)));
+        world.elect(1, &[1], true);
+        assert!(world.step_locally(1).await.is_err());
+        assert_eq!(world.partition(1).held_offsets().pop(), Some(Offset(0)..Offset(10)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_damaged_follower_sees_its_older_records_in_the_bucket_before_it_drops_them() {
+    let mut world = World::new(&[("local.retention.bytes", "-2")]).await;
+    world.produce(0..50).await;
+    world.sync().await;
+    world.wipe(3);
+    world.elect(1, &[1, 2, 3], false);
+    world.settle().await;
+    let follower = world.partition(2).clone();
+    flip(&follower, 20, false);
+    assert!(follower.check(ScrubCursor::at(Offset(14)), Offset(50), 1 << 20).is_none(), "the scrub finds the damage");
+    world.elect(3, &[3], false);
+    follower.on_damage_answer(&Ok(()));
+    for (failure, start) in [(Some(StoreErrorKind::Unavailable), 0), (None, 0), (None, 50)] {
+        world.store.set_failing(failure);
+        let epoch = follower.status().leader_epoch;
+        assert!(follower.position(epoch).unwrap().fills);
+        assert_eq!(follower.on_moved_to_bucket(epoch, Offset(50)).is_ok(), start > 0);
+        assert_eq!(world.step_locally(2).await.is_err(), failure.is_some());
+        assert_eq!(follower.status().local_start, Offset(start));
     }
 }

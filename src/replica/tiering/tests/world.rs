@@ -202,6 +202,9 @@ impl World {
                     );
                 }
                 LocalStep::Restart { epoch, entry, is_elected } => {
+                    if is_elected {
+                        copies::check_restart(&partition, Some(&objects), &entry).await?;
+                    }
                     assert!(
                         local::restart(partition.clone(), Some(objects.clone()), (epoch, entry), is_elected).await?
                     );
