@@ -289,3 +289,13 @@ fn a_drained_broker_leads_while_its_only_peer_is_full_and_a_removal_avoids_that_
     wait_for_leader(3);
     assert_eq!(leaders::partitions(&cluster, "single").unwrap(), [(3, 1); 4]);
 }
+
+#[test]
+fn the_audit_names_the_config_that_causes_a_loss() {
+    let cluster = Cluster::start("doors-cause", 1, &SETTINGS);
+    cluster.create_topic("t", 1, 1, &[]);
+    let doors = Doors::of(&cluster);
+    doors.shell.play(&[("seq 3 | highwater produce t", "")]);
+    doors.kafka_replace_configs("t", &[("retention.bytes", "1"), ("segment.ms", "7777777")]);
+    doors.shell.play(&[("~grep '\"losses\"' $AUDIT", "\"config\":\"retention.bytes\"")]);
+}

@@ -65,6 +65,18 @@ impl Finder {
             for more in [of_schedules, of_queues, of_copies] {
                 all.iter_mut().zip(more).for_each(|(losses, more)| losses.extend(more));
             }
+            for (losses, change) in all.iter_mut().zip(changes) {
+                let Some((purge, kind)) = records::as_purge(&inquiry, change, losses).await else { continue };
+                let purge = [purge];
+                let (scheduled, queued) = tokio::join!(
+                    records::of_schedules(&inquiry, &purge),
+                    queues::find(&inquiry, &self.group_surveys, &purge),
+                );
+                // The kind stays that of the cause, because it decides whether a command asks.
+                losses.extend(
+                    scheduled.into_iter().chain(queued).flatten().map(|loss| Loss { kind: kind.into(), ..loss }),
+                );
+            }
             all
         })
     }

@@ -89,11 +89,38 @@ fn of_removal(inquiry: &Inquiry, removal: Removal<'_>, ends: &Ends) -> Vec<Loss>
     losses
 }
 
-async fn of_retention(inquiry: &Inquiry, topic: &Topic, Retention { ms, bytes, compacts }: Retention) -> Vec<Loss> {
+/// Returns a purge of all records that a topic's new configs may delete, and the kind of their `losses`.
+pub(super) async fn as_purge(
+    inquiry: &Inquiry,
+    change: &LossyChange,
+    losses: &[Loss],
+) -> Option<(LossyChange, LossKind)> {
+    let LossyChange::Configs(change) = change else { return None };
+    let ConfigResource::Topic(name) = &change.resource else { return None };
+    let kind = losses.last()?.kind();
+    let (image, topic) = (&inquiry.image, inquiry.image.topic_by_name(name)?);
+    let below = if kind == LossKind::Tiered {
+        partitions(topic).filter_map(|id| Some((id.partition, Some(image.tiers.partitions.get(&id)?.end())))).collect()
+    } else {
+        let (_, retention) = image.stricter_retentions(&inquiry.parts.config.kafka, change).into_iter().next()?;
+        let ends = ask_expired(inquiry, topic, retention.ms).await;
+        let is_by_time = retention.bytes.is_none() && !retention.compacts;
+        let end = |id| ends.get(&id).filter(|_| is_by_time).and_then(|ends| *ends.offsets.first()?);
+        partitions(topic).map(|id| (id.partition, end(id))).collect()
+    };
+    Some((LossyChange::Purge(topic.id, below), kind))
+}
+
+/// Also asks for the first offset that a retention of `ms` keeps.
+async fn ask_expired(inquiry: &Inquiry, topic: &Topic, ms: Option<i64>) -> Ends {
     let offsets_at = Vec::from_iter(ms.map(|ms| clock::wall_ms().saturating_sub(ms).max(0)));
     let questions =
         Vec::from_iter(partitions(topic).map(|id| Question { offsets_at: offsets_at.clone(), ..Question::of(id) }));
-    let ends = ask(inquiry, questions).await;
+    ask(inquiry, questions).await
+}
+
+async fn of_retention(inquiry: &Inquiry, topic: &Topic, Retention { ms, bytes, compacts }: Retention) -> Vec<Loss> {
+    let ends = ask_expired(inquiry, topic, ms).await;
     let sum = |count: fn(&LogEnds) -> u64| partitions(topic).map(|id| ends.get(&id).map(count)).sum::<Option<u64>>();
     let all = sum(|ends| records_below(ends, i64::MAX));
     let expired = sum(|ends| records_below(ends, ends.offsets.first().copied().flatten().unwrap_or(ends.log_end).0));

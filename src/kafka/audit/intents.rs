@@ -6,13 +6,28 @@ use super::objects::{self, ITEMS_MAX, topic_name};
 use super::pending::Change;
 use crate::context::RequestContext;
 use crate::errors::{self, ErrorReply};
+use highwater_config::share::DEAD_LETTER_TOPIC;
+use highwater_config::topic::is_retention_config;
+use highwater_config::topic_tiering::ENABLE;
 use highwater_ids::{BrokerId, TopicPartition};
+use highwater_metadata::command::ConfigChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError};
 use highwater_metadata::voters::request::VoterChange;
 use serde_json::{Value, json};
 
 type Submitted = Result<IntentAnswer, SubmitError>;
+
+/// Returns the config whose line gets the losses. AlterConfigs also unsets many configs that were never set.
+fn cause_of_losses<'a>(change: &'a ConfigChange, before: &Image) -> Option<&'a String> {
+    let (own, ends_tiering) = (before.configs.overrides.get(&change.resource), before.ends_tiering(change));
+    let cause = change.set.iter().max_by_key(|&(name, value)| {
+        let is_changed = own.and_then(|own| own.get(name)) != value.as_ref();
+        let can_lose = is_retention_config(name) || name == DEAD_LETTER_TOPIC.name();
+        (ends_tiering && name == ENABLE.name(), is_changed, can_lose)
+    });
+    cause.map(|(name, _)| name)
+}
 
 impl Change for WithLosses<Intent> {
     type Response = Submitted;
@@ -54,8 +69,9 @@ impl Change for WithLosses<Intent> {
             }
             Intent::SetConfigs { changes, .. } => {
                 for (place, change) in changes.iter().enumerate() {
-                    let mut lost = self.of(place);
+                    let cause = cause_of_losses(change, before);
                     for (name, value) in &change.set {
+                        let mut lost = if Some(name) == cause { self.of(place) } else { &[] };
                         let object = || objects::config(&change.resource, name, value.as_deref());
                         lines::lossy_change(context, result(response, place), &mut lost, &object);
                     }
