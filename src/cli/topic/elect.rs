@@ -79,8 +79,9 @@ fn warning(name: &str, partitions: &[i32]) -> String {
     format!(
         "warning: an unclean election of topic {name}, partitions {}: ACKNOWLEDGED RECORDS MAY BE LOST FOR GOOD\n\
          The live replica with the longest log becomes the leader. Records that only the absent replicas have are \
-         deleted there too when they return. New records then get their offsets, and groups that had read further may \
-         skip those; check the groups afterwards. If an absent replica can still be started, start it instead.",
+         deleted there too when they return. New records then get their offsets. Groups go back to read those, once \
+         the upgrade to 0.6 is finalized; restart consumers that do not check leader epochs. \
+         If an absent replica can still be started, start it instead.",
         output::list(partitions)
     )
 }
