@@ -106,6 +106,8 @@ pub struct Acked {
     pub partition: usize,
     pub records: u64,
     pub at: Instant,
+    /// The leader epoch, and the offset behind the records, if the broker has told it.
+    pub end: Option<(i32, i64)>,
 }
 
 #[derive(Clone, Debug)]
@@ -152,6 +154,7 @@ impl Producer {
                     options: options.clone(),
                     identity,
                     sequence: 0,
+                    end: None,
                     acked: acked.clone(),
                 };
                 (sender, tokio::spawn(writer.run(inbox)))
@@ -234,6 +237,8 @@ struct PartitionWriter {
     options: Options,
     identity: Option<ProducerIdentity>,
     sequence: i32,
+    /// As in [`Acked`], for the last batch.
+    end: Option<(i32, i64)>,
     acked: mpsc::Sender<Acked>,
 }
 
@@ -262,7 +267,7 @@ impl PartitionWriter {
             let count = u64::try_from(records.len()).expect("a batch is small");
             self.write(&records).await?;
             written += count;
-            let acked = Acked { partition: self.leader.partition, records: count, at: clock::now() };
+            let acked = Acked { partition: self.leader.partition, records: count, at: clock::now(), end: self.end };
             // The receiver may be gone already.
             let _ = self.acked.send(acked).await;
         }
@@ -290,7 +295,7 @@ impl PartitionWriter {
         let began = clock::now();
         loop {
             self.leader.metadata.dialer.check()?;
-            let outcome = self.attempt(&request).await;
+            let outcome = self.attempt(&request, records.len()).await;
             let failure = match outcome {
                 None => "no answer from the leader".to_string(),
                 Some((code, _)) if code == ErrorCode::MessageTooLarge.code() && records.len() > 1 => return Ok(false),
@@ -321,13 +326,15 @@ impl PartitionWriter {
     }
 
     /// Sends the request once. Returns the error code of the response, and its message with a colon in front.
-    async fn attempt(&mut self, request: &ProduceRequest) -> Option<(i16, String)> {
+    async fn attempt(&mut self, request: &ProduceRequest, records: usize) -> Option<(i16, String)> {
         if self.options.acks == Acks::None {
             self.leader.send(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
             return Some((0, String::new()));
         }
         let answer = self.leader.call(PRODUCE_VERSION, request, CALL_TIMEOUT).await.ok()?;
         let partition = answer.responses.first()?.partition_responses.first()?;
+        let end = partition.base_offset.saturating_add_unsigned(records as u64);
+        self.end = (partition.base_offset >= 0).then_some((self.leader.epoch(), end));
         let message = partition.error_message.as_deref().filter(|message| !message.is_empty());
         Some((partition.error_code, message.map(|message| format!(": {}", escaped(message))).unwrap_or_default()))
     }

@@ -309,9 +309,9 @@ mod tests {
         let start = clock::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let mut tally = Tally::new(2, start);
-        tally.acked(Acked { partition: 0, records: 3_000, at: at(10) });
-        tally.acked(Acked { partition: 1, records: 2_000, at: at(995) });
-        tally.acked(Acked { partition: 0, records: 1, at: at(990) });
+        tally.acked(Acked { partition: 0, records: 3_000, at: at(10), end: None });
+        tally.acked(Acked { partition: 1, records: 2_000, at: at(995), end: None });
+        tally.acked(Acked { partition: 0, records: 1, at: at(990), end: None });
         for number in 0..4 {
             tally.consumed(0, number);
         }

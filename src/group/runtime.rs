@@ -13,7 +13,6 @@ use super::memory::GroupMemory;
 use super::names::Names;
 use super::offsets_partition::{LedGroup, OffsetsPartition};
 use super::settings::Settings;
-use super::share::departures::Departures;
 use super::stored_names::StoredNames;
 use super::timers::{DueGroup, Millis, Timers};
 use super::unheard_statics::UnheardStatics;
@@ -61,7 +60,6 @@ pub(crate) struct GroupRuntime {
     /// The partitions with an open fork, each with the times at which that was first and last seen.
     open_forks: RwLock<BTreeMap<TopicPartition, (Millis, Millis)>>,
     pub counts: GroupCounters,
-    pub(super) departures: Departures,
     /// The committer's queue. Bound: a group is in it once.
     commits: mpsc::UnboundedSender<LedGroup>,
     pub(super) topic_creator: TopicCreator,
@@ -80,7 +78,6 @@ impl GroupRuntime {
         commits: mpsc::UnboundedSender<LedGroup>,
     ) -> Arc<GroupRuntime> {
         let runtime = Arc::new_cyclic(|weak_self: &Weak<GroupRuntime>| GroupRuntime {
-            departures: Departures::default(),
             broker,
             memory: GroupMemory::new(&settings.pools, broker),
             settings,

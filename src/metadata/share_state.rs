@@ -2,6 +2,7 @@
 
 pub mod patch;
 pub mod redrive;
+pub mod sent_marks;
 
 use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_proto::metadata::PartitionKey;

@@ -11,7 +11,7 @@ use highwater_proto::metadata::{Receipts, ShareExtras};
 /// ten in all. The newest are kept.
 const RECEIPTS_MAX: usize = 4_000;
 
-/// The positions just behind a dead record and its letter, or behind a letter and its copy.
+/// The positions just behind a dead record and its letter, or behind a letter and its copy or revived record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Receipt {
     pub source: Position,
@@ -27,13 +27,20 @@ pub(crate) fn add(
     records: impl IntoIterator<Item = (Offset, i16)>,
     landed: Option<Position>,
 ) {
-    let Some(landed) = landed.filter(|_| image.allows(Feature::JobPositions)) else { return };
-    let mut all = decode(&extras.receipts);
-    all.extend(records.into_iter().zip(1i64..).filter_map(|((offset, delivery_count), number)| {
+    let Some(landed) = landed else { return };
+    let new = records.into_iter().zip(1i64..).filter_map(|((offset, delivery_count), number)| {
         let target = Position { offset: landed.offset + number, ..landed };
         Some(Receipt { source: image.position(source, offset + 1)?, target, delivery_count })
-    }));
-    extras.receipts = encode(&all[all.len().saturating_sub(RECEIPTS_MAX)..]);
+    });
+    extend(extras, image, new);
+}
+
+pub(crate) fn extend(extras: &mut ShareExtras, image: &Image, new: impl IntoIterator<Item = Receipt>) {
+    if image.allows(Feature::JobPositions) {
+        let mut all = decode(&extras.receipts);
+        all.extend(new);
+        extras.receipts = encode(&all[all.len().saturating_sub(RECEIPTS_MAX)..]);
+    }
 }
 
 /// Drops the receipts of the revived records that end at `ends`. A repeated letter would run their jobs once more.

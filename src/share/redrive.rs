@@ -169,9 +169,9 @@ impl Redriver {
             |letter: &Letter| !matches!(original_of(letter), Original::Found(..)) && letter.copy != Payload::default();
         let copies = letters.iter().take_while(|letter| needs_copy(letter)).count();
         let mut outcome = Ok(true);
+        let topic = &share.source.topic;
+        let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
         if copies > 0 {
-            let topic = &share.source.topic;
-            let config = ConfigLayers::new(&image.configs, &self.node.kafka, self.node.node_id).topic_config(topic);
             let is_deleted = |letter: &&Letter| matches!(original_of(letter), Original::Deleted);
             let copies = letters[..copies].iter().take_while(is_deleted).count();
             if config.compact || copies == 0 {
@@ -190,8 +190,16 @@ impl Redriver {
             store(share, progress);
             return Ok(());
         }
+        // If the topic loses the record of a used letter, the letter's copy takes its place.
+        let may_copy = !config.compact && self.require(job, Operation::Write, Resource::Topic(topic)).is_ok();
+        let receipt_of = |letter: &Letter| {
+            let source = image.position(partition, letter.at + 1)?;
+            let target = image.position(share.source.id, letter.offset + 1)?;
+            (may_copy && letter.copy != Payload::default() && !image.is_in_all_copies(target.partition, target.offset))
+                .then_some(Receipt { source, target, delivery_count: 0 })
+        };
         share.update(|state| {
-            let (mut letters, mut revived_ends) = (letters.iter().peekable(), Vec::new());
+            let (mut letters, mut revived_ends, mut at_risk) = (letters.iter().peekable(), Vec::new(), Vec::new());
             while let Some(letter) = letters.peek().filter(|letter| !needs_copy(letter)) {
                 let revival = match original_of(letter) {
                     Original::Found(key, _) => Some(state.machine.revive(letter.offset, key, &state.rules)),
@@ -209,11 +217,12 @@ impl Redriver {
                         break;
                     }
                 }
-                letters.next();
+                at_risk.extend(letters.next().and_then(receipt_of));
             }
             mark_used(&mut progress.used, used_up_to(letters.next().map_or(end, |next| next.at)));
             progress.problem = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
             receipts::forget(state.machine.change_extras(), share.source.id, revived_ends);
+            receipts::extend(state.machine.change_extras(), &image, at_risk);
             state.machine.change_extras().redrive = Some(progress);
             state.wake_one();
         });

@@ -167,6 +167,16 @@ pub(crate) async fn fetch(
     Ok(fetched_one(peers.call(leader, FETCH_BY_ID..=FETCH_BY_ID, &request).await?))
 }
 
+/// Whether a purge has deleted the records below `end`. One after a fork may have meant other records.
+pub(crate) fn is_purged(image: &Image, end: Position) -> bool {
+    let purges = image.purges.of(end.partition).iter();
+    purges.filter(|purge| purge.epoch >= end.epoch && purge.offset >= end.offset).any(|purge| {
+        let mut between = image.forks(end.partition);
+        between.retain(|fork| end.epoch < fork.epoch && fork.epoch <= purge.epoch);
+        between.iter().all(|fork| fork.offset >= Some(end.offset))
+    })
+}
+
 pub(crate) fn settling_time(image: &Image, node: &NodeConfig, target: TopicPartition) -> Duration {
     let layers = ConfigLayers::new(&image.configs, &node.kafka, node.node_id);
     match image.topic(target.topic).map(|topic| layers.topic_config(&topic.name).durability) {

@@ -209,3 +209,115 @@ fn skipped_letters_can_be_revived_after_later_ones() {
     assert_eq!(revive(&cluster)["revived"], 4);
     assert_eq!(run(&cluster, "highwater consume jobs --share workers --max 4"), "1\n2\n5\n6\n");
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_former_target_gets_its_lost_records_but_no_purged_ones() {
+    let cluster = start_with_weak("due-former", "jobs", &[]);
+    cluster.create_topic("next", 1, 3, &[]);
+    cluster.create_topic("later", 1, 3, &[TO_JOBS]);
+    lose(&cluster, "jobs", || {
+        let deliver = |value: &str, target: &str| {
+            run(&cluster, &format!("echo {value} | highwater produce later"));
+            records(&cluster, &format!("{target} --from-beginning --max 1"));
+        };
+        deliver("purged", "jobs");
+        run(&cluster, "highwater topic purge jobs --yes");
+        deliver("lost", "jobs");
+        run(&cluster, "highwater topic config set later highwater.schedule.target=next");
+        deliver("new", "next");
+    });
+    assert_eq!(records(&cluster, "jobs --from-beginning --max 1")[0]["value"], "lost");
+    assert_eq!(run(&cluster, "highwater consume next --from-beginning --until-end"), "new\n");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_restored_target_gets_its_lost_records_after_another_topic_had_its_name() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start_tiered("due-interim", bucket.path());
+    deliver_after_a_backup(&cluster, &LAGGING);
+    run(&cluster, "highwater topic delete jobs --yes; highwater topic create jobs --partitions 1");
+    assert_delivered(&cluster, 0);
+    run(&cluster, "highwater topic delete other.later --yes; highwater topic delete other --yes");
+    wait_for_trimming(&cluster);
+    run(&cluster, "highwater topic delete jobs --yes; highwater cluster restore --topic jobs --yes");
+    run(&cluster, "echo end | highwater produce later");
+    let read = "highwater consume jobs --from-beginning --until-end";
+    wait_for_success(&cluster, &format!("{read} | grep end"));
+    assert_eq!(run(&cluster, &format!("{read} | grep '[0-9]' | sort -u")).lines().count(), 100);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_restored_schedule_gives_the_pending_records_of_its_backup_to_the_present_target() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = start_tiered("due-present-lost", bucket.path());
+    lost.create_topic("jobs", 1, 1, &[TIERED]);
+    lost.create_topic("later", 1, 1, &[TIERED, TO_JOBS]);
+    run(&lost, "echo deleted | highwater produce later");
+    records(&lost, "jobs --from-beginning --max 1");
+    run(&lost, "highwater topic delete jobs --yes");
+    lost.create_topic("jobs", 1, 1, &[TIERED]);
+    run(&lost, "echo 1 | highwater produce later");
+    records(&lost, "jobs --from-beginning --max 1");
+    run(&lost, &format!("{PAUSE}=true; echo 2 | highwater produce later; highwater tier sync"));
+    lost.kill(1);
+    let cluster = start_tiered("due-present", bucket.path());
+    wait_for_success(&cluster, "highwater cluster restore --yes");
+    assert_delivered(&cluster, 2);
+}
+
+/// Lets `count` new records die, and waits until the topic has as many letters with copies.
+fn make_letters(cluster: &Cluster, count: usize) {
+    configure(cluster, "workers", &format!("errors.deadletterqueue.topic.name=dlq.jobs {COPY}"));
+    run(cluster, &format!("seq {count} | highwater produce jobs"));
+    reject(cluster, count);
+    records(cluster, &format!("dlq.jobs --from-beginning --max {count}"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn purged_letters_are_not_written_again() {
+    let cluster = start_with_weak("letters-purged", "dlq.jobs", &[ACCEPTS_LETTERS]);
+    cluster.create_topic("jobs", 1, 3, &[]);
+    lose(&cluster, "dlq.jobs", || {
+        make_letters(&cluster, 3);
+        run(&cluster, "highwater topic purge dlq.jobs --partition 0 --before-offset 2 --yes");
+    });
+    assert_eq!(records(&cluster, "dlq.jobs --from-beginning --max 1")[0]["value"], "3");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn letters_replace_the_redriven_records_that_an_unclean_election_took() {
+    let cluster = start_with_weak("redriven-unclean", "jobs", &[]);
+    cluster.create_topic("dlq.jobs", 1, 3, &[ACCEPTS_LETTERS]);
+    let send = || json_of(&cluster, "group redrive workers --execute")["sent"].clone();
+    lose(&cluster, "jobs", || {
+        make_letters(&cluster, 3);
+        run(&cluster, "highwater group redrive workers --revive --max 1 --execute");
+        assert_eq!(send(), 2);
+    });
+    assert_eq!(run(&cluster, "highwater consume jobs --share workers --max 1"), "1\n");
+    wait_for_success(&cluster, "highwater topic delete dlq.jobs --dry-run | grep 'has not sent back'");
+    assert_eq!([send(), send()], [2, 0]);
+    assert_eq!(run(&cluster, "highwater consume jobs --share workers --max 2"), "2\n3\n");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn letters_count_again_if_a_restore_lacks_their_revived_records() {
+    let bucket = tempfile::tempdir().unwrap();
+    let lost = start_tiered("revived-lost", bucket.path());
+    lost.create_topic("jobs", 1, 1, &[]);
+    lost.create_topic("dlq.jobs", 1, 1, &[ACCEPTS_LETTERS, TIERED]);
+    make_letters(&lost, 3);
+    assert_eq!(revive(&lost)["revived"], 3);
+    run(&lost, "highwater tier sync; highwater tier sync");
+    lost.kill(1);
+    let cluster = start_tiered("revived-restored", bucket.path());
+    wait_for_success(&cluster, "highwater cluster restore --yes");
+    run(&cluster, "highwater consume jobs --share workers --until-end");
+    assert_eq!(revive(&cluster)["copied"], 3);
+}

@@ -272,3 +272,17 @@ fn a_broken_connection_on_the_last_delivery_keeps_the_key_locked() {
     queue.configure("share.record.lock.duration.ms=3000");
     assert_eq!(other.take(1), [(1, 1)]);
 }
+
+#[test]
+fn a_new_coordinator_knows_that_the_holder_of_a_lock_has_left() {
+    let cluster = start_cluster("order-left", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    queue.configure("highwater.share.order=key");
+    run(&cluster, "echo a:1 | highwater produce jobs -k :");
+    let mut closes = Member::join(&queue, "closes");
+    assert_eq!(closes.take(1), [(0, 1)]);
+    let _stays = Member::join(&queue, "stays");
+    queue.heartbeat(&queue.join_request("closes").with_member_epoch(-1)).expect("the member leaves");
+    cluster.kill_and_start_all();
+    assert_eq!(Member::join(&queue, "other").take(1), [(0, 1)]);
+}

@@ -142,3 +142,24 @@ fn the_copy_of_a_record_that_compaction_has_replaced_goes_only_to_another_topic(
     run(&cluster, "highwater group redrive workers --to retry --execute");
     assert_eq!(records(&cluster, "retry --from-beginning --until-end")[0]["value"], "job");
 }
+
+#[test]
+fn copies_go_to_a_recreated_topic_only_if_it_is_trusted() {
+    let script = format!("highwater group config set workers {COPY}; seq 2 | highwater produce jobs");
+    let cluster = with_dead_records("redrive-recreated", &[], &script, 2);
+    run(&cluster, "highwater topic delete jobs --yes");
+    cluster.create_topic("jobs", 1, 1, &[]);
+    run(&cluster, "echo new | highwater produce jobs");
+    records(&cluster, "jobs --share workers --max 1");
+    assert_refused(&cluster, "group redrive workers --execute", "the topic was recreated");
+    assert_eq!(json_of(&cluster, "group redrive workers --trust-topic jobs --execute")["sent"], 2);
+}
+
+#[test]
+fn a_shorter_retention_names_the_letters_and_jobs_that_it_deletes() {
+    let cluster = with_dead_records("redrive-retention", &[], "seq 5 | highwater produce jobs", 3);
+    for (topic, words) in [("dlq.jobs", "3 dead letters"), ("jobs", "2 jobs")] {
+        let printed = run(&cluster, &format!("highwater topic config set {topic} retention.ms=1 2>&1"));
+        assert!(printed.contains(words), "{printed}");
+    }
+}

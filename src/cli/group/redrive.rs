@@ -24,7 +24,7 @@ use self::originals::{LETTERS_FETCH_BYTES, fetch_patiently};
 use self::promoted::Promoted;
 use self::report::Report;
 use self::revive::Revive;
-use self::sender::{Rules, Sender};
+use self::sender::{Rules, STEP_LETTERS_MAX, Sender};
 use self::topics::{TOPIC_DEADLINE, Topics, config_of};
 use crate::cluster_access::ClusterAccess;
 use crate::interrupt::Interrupt;
@@ -61,8 +61,6 @@ Examples:
   highwater group redrive workers --to jobs.retry --execute";
 
 const GROUP_RESOURCE: i8 = 32;
-/// Letters between two commits. A killed command sends at most this many again.
-const STEP_LETTERS_MAX: usize = 500;
 
 #[derive(Debug, Args)]
 pub(crate) struct Redrive {
@@ -253,6 +251,9 @@ impl Scan {
                 self.bookmark.check_turn().await?;
                 let (step, sent_before) = (&rest[..self.step_letters().min(rest.len())], self.sender.report.sent());
                 let (done, outcome) = self.sender.send(partition, step).await;
+                for end in self.sender.landed.drain(..) {
+                    self.bookmark.note_sent(partition, position, end);
+                }
                 rest = &rest[done..];
                 let next = rest.first().map_or(fetched.next.min(end), |record| record.offset);
                 if next > position {

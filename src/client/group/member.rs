@@ -165,6 +165,11 @@ impl Member {
 
     /// Returns the group's offsets of those partitions that have one.
     pub async fn committed(&mut self, partitions: &[usize]) -> anyhow::Result<Positions> {
+        let found = self.committed_with_metadata(partitions).await?;
+        Ok(found.into_iter().map(|(partition, offset, _)| (partition, offset)).collect())
+    }
+
+    pub async fn committed_with_metadata(&mut self, partitions: &[usize]) -> anyhow::Result<Vec<(usize, i64, String)>> {
         let indexes = partitions.iter().flat_map(|partition| i32::try_from(*partition)).collect();
         let topic = OffsetFetchRequestTopic::default().with_name(self.topic.clone()).with_partition_indexes(indexes);
         let request = OffsetFetchRequest::default()
@@ -180,22 +185,40 @@ impl Member {
             bail!("cannot get the offsets of group '{}': {}", self.group.as_str(), code_name(code_of(&response)));
         }
         let rows = response.topics.iter().flat_map(|topic| &topic.partitions).filter(|row| row.committed_offset >= 0);
-        Ok(rows.filter_map(|row| Some((usize::try_from(row.partition_index).ok()?, row.committed_offset))).collect())
+        let found = rows.filter_map(|row| {
+            let metadata = row.metadata.as_deref().unwrap_or_default().to_string();
+            Some((usize::try_from(row.partition_index).ok()?, row.committed_offset, metadata))
+        });
+        Ok(found.collect())
     }
 
     /// Returns false if the group has moved on without this member, and so refuses the offsets.
     pub async fn commit(&mut self, positions: &Positions) -> anyhow::Result<bool> {
-        self.commit_in(COMMIT_VERSION, -1, positions).await
+        let code = self.commit_in(COMMIT_VERSION, -1, positions, "").await?;
+        self.is_accepted("commit the offsets of", code)
     }
 
-    /// Like [`Member::commit`], but the offsets outlast `offsets.retention.minutes`.
-    pub async fn commit_lasting(&mut self, positions: &Positions) -> anyhow::Result<bool> {
-        self.commit_in(LASTING_COMMIT_VERSION, CENTURY_MS, positions).await
+    /// Like [`Member::commit`], but the offsets outlast `offsets.retention.minutes`. It leaves out `metadata` that
+    /// is too large for the broker.
+    pub async fn commit_lasting(&mut self, positions: &Positions, metadata: &str) -> anyhow::Result<bool> {
+        let mut code = self.commit_in(LASTING_COMMIT_VERSION, CENTURY_MS, positions, metadata).await?;
+        if code == ErrorCode::OffsetMetadataTooLarge.code() {
+            code = self.commit_in(LASTING_COMMIT_VERSION, CENTURY_MS, positions, "").await?;
+        }
+        self.is_accepted("commit the offsets of", code)
     }
 
-    async fn commit_in(&mut self, version: i16, retention_ms: i64, positions: &Positions) -> anyhow::Result<bool> {
+    async fn commit_in(
+        &mut self,
+        version: i16,
+        retention_ms: i64,
+        positions: &Positions,
+        metadata: &str,
+    ) -> anyhow::Result<i16> {
         let row = |(partition, offset): (&usize, &i64)| {
-            let row = OffsetCommitRequestPartition::default().with_committed_offset(*offset);
+            let row = OffsetCommitRequestPartition::default()
+                .with_committed_offset(*offset)
+                .with_committed_metadata(Some(text(metadata)));
             Some(row.with_partition_index(i32::try_from(*partition).ok()?))
         };
         let topic = OffsetCommitRequestTopic::default().with_name(self.topic.clone());
@@ -209,7 +232,7 @@ impl Member {
             first_error(response.topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code))
         };
         let response = self.coordinator.call(version, &request, CALL_TIMEOUT, code_of).await?;
-        self.is_accepted("commit the offsets of", code_of(&response))
+        Ok(code_of(&response))
     }
 
     /// Hands the partitions to the other members at once, instead of after the session.

@@ -15,6 +15,7 @@ use highwater_ids::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
+use highwater_metadata::share_state::sent_marks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -73,7 +74,8 @@ impl VisibleOffset {
 
     /// Returns the offset at which the group goes on. It is lower if the log has lost the records before it.
     fn continued(&self, image: &Image, topic: &str) -> Committed {
-        match self.position(image, topic).map(|position| image.continued(position).0) {
+        let unsent = self.extra.as_ref().and_then(|extra| sent_marks::first_lost(&extra.metadata, image));
+        match self.position(image, topic).map(|position| image.continued(position).0).into_iter().chain(unsent).min() {
             Some(offset) if offset < self.offset => Committed { offset, leader_epoch: -1, ..self.committed() },
             _ => self.committed(),
         }

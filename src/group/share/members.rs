@@ -8,6 +8,7 @@ use crate::error::GroupError;
 use crate::handle::{AnswerSender, GroupState};
 use crate::machine::Machine;
 use crate::offsets_partition::LedGroup;
+use highwater_ids::TopicPartition;
 use highwater_metadata::group_change::GroupFeature;
 use tokio::sync::oneshot;
 
@@ -23,28 +24,35 @@ impl Coordinator {
             false => self.find(&beat.group)?.ok_or(GroupError::GroupNotFound)?,
         };
         let (sender, receiver) = oneshot::channel();
+        let mut replicated = None;
         self.runtime.with_group(&partition, &handle, |state, now| {
             if let Err(error) = check_share_group(state) {
                 return (Err(error), Vec::new());
             }
-            if is_join {
-                self.runtime.departures.remove(&beat.group, &beat.member);
-            } else if beat.epoch == LEAVE {
-                let mut holders = state.offsets.shares.all().values().flat_map(|stored| &stored.extras.holders);
-                if holders.any(|holder| holder.member == beat.member) {
-                    self.runtime.departures.add(&beat.group, &beat.member);
+            if is_join || beat.epoch == LEAVE {
+                let changes = state.offsets.shares.set_departed(&beat.member, !is_join);
+                if !changes.is_empty() {
+                    match self.runtime.append_share_states(&partition, &beat.group, state, changes) {
+                        Ok(append) => replicated = Some(append),
+                        Err(error) => return (Err(error), Vec::new()),
+                    }
                 }
             }
             let ticket = state.park(AnswerSender::Heartbeat(sender));
             let Machine::Share(group) = &mut state.machine else { unreachable!("the type was checked above") };
             (Ok(()), group.heartbeat(ticket, beat, now))
         })?;
+        if let Some(replicated) = replicated {
+            replicated.await?;
+        }
         receiver.await.unwrap_or(Err(GroupError::NotCoordinator))
     }
 
-    /// Whether a member that holds locks has left the group of its own accord.
-    pub fn has_departed(&self, group: &str, member: &str) -> bool {
-        self.runtime.departures.contains(group, member)
+    /// Returns the members that have left the group of their own accord, and still hold locks in this partition.
+    pub fn departed_holders(&self, group: &str, partition: TopicPartition) -> Vec<String> {
+        let Ok(Some((_, handle))) = self.find(group) else { return Vec::new() };
+        let state = handle.lock();
+        state.offsets.shares.all().get(&partition).into_iter().flat_map(|it| it.departed()).cloned().collect()
     }
 
     pub fn describe_share(&self, group: &str) -> Result<Description, GroupError> {

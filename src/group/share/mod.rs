@@ -9,11 +9,10 @@
 //! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `departures`, `members`, `mirrored`, `redrive`, `state_store` and `upkeep` take locks. The other files decide
+//! Only `members`, `mirrored`, `redrive`, `state_store` and `upkeep` take locks. The other files decide
 //! without a clock or a network.
 
 mod assignor;
-pub(super) mod departures;
 #[cfg(test)]
 mod golden;
 pub(super) mod group;

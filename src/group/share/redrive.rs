@@ -41,6 +41,7 @@ impl Coordinator {
         let parts = begun.map(|(partition, state)| PartitionRedrive {
             partition: Some(key_of(partition)),
             job: state.job,
+            leader_epoch: self.runtime.image().position(partition, state.start).map(|present| present.epoch.0),
             progress: state.extras.redrive.map(|mut progress| {
                 follow_forks(&mut progress.used, &self.runtime.image());
                 progress

@@ -74,6 +74,10 @@ impl PartitionState {
         STATE_BYTES + self.runs.len().next_multiple_of(8) * RUN_BYTES + 8 * messages
     }
 
+    pub(super) fn departed(&self) -> BTreeSet<&String> {
+        self.extras.holders.iter().filter(|holder| holder.has_left).map(|holder| &holder.member).collect()
+    }
+
     /// Whether the partition's leader has work for a redrive.
     pub(crate) fn has_open_redrive(&self) -> bool {
         let progress = self.extras.redrive.as_ref();
@@ -261,6 +265,8 @@ impl ShareStates {
             _ => return Err(GroupError::FencedStateEpoch),
         };
         let mut state = PartitionState { leader_epoch, sequence, start, extras, ..known.clone() };
+        let departed = known.departed();
+        state.extras.holders.iter_mut().for_each(|holder| holder.has_left = departed.contains(&holder.member));
         state.runs.apply(&patch, start);
         if state.runs.len() > if patch.is_whole() { RUNS_MAX } else { STATE_RUNS_MAX } {
             return Err(MALFORMED);
@@ -268,6 +274,22 @@ impl ShareStates {
         let job = state.job.clone();
         note(changes, partition, state, patch.ranges);
         Ok(job)
+    }
+
+    /// Notes with a member's locks whether it has left the group.
+    ///
+    /// A closing consumer tells only those leaders with which it has a session, and a new leader is none of them. The
+    /// image cannot tell that leader either, because it also drops a member that is cut off and still at work.
+    pub(super) fn set_departed(&self, member: &str, has_left: bool) -> StateChanges {
+        let mut changes = StateChanges::new();
+        for (partition, known) in self.states.iter() {
+            if known.extras.holders.iter().any(|holder| holder.member == member && holder.has_left != has_left) {
+                let mut state = known.clone();
+                state.extras.holders.iter_mut().filter(|it| it.member == member).for_each(|it| it.has_left = has_left);
+                note(&mut changes, *partition, state, Vec::new());
+            }
+        }
+        changes
     }
 
     /// Replaces the partition's redrive. Its leader finds that in the response to its next write.

@@ -3,7 +3,7 @@
 use super::{Driver, TICK, UntilClosed};
 use crate::partition::{PartitionState, SharePartition};
 use crate::receipts::{self, Receipt};
-use crate::transfer::{Series, settling_time};
+use crate::transfer::{Series, is_purged, settling_time};
 use highwater_metadata::history::Continuity;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
@@ -50,6 +50,7 @@ fn review(
         let Receipt { source, target, delivery_count } = receipt;
         match (image.continuity(source), image.continuity(target)) {
             (Continuity::PartsAt(_) | Continuity::OtherTopic, _) | (_, Continuity::OtherTopic) => {}
+            _ if is_purged(image, target) => {}
             (_, Continuity::Same)
                 if Some(place) <= last_aged && image.is_in_all_copies(target.partition, target.offset) => {}
             (Continuity::Same, Continuity::PartsAt(_)) if source.partition == share.source.id => {

@@ -35,13 +35,14 @@ impl Machine {
             offsets: to_steps(offsets),
             is_renewed,
             leader_epoch,
+            has_left: false,
         });
         holders.take(HOLDERS_MAX).collect()
     }
 
     /// Gives the locks of a loaded state to their stored members, on the leader of `epoch`.
     pub(crate) fn adopt_holders(&mut self, epoch: LeaderEpoch) {
-        for LockHolder { member, offsets, is_renewed, leader_epoch } in std::mem::take(&mut self.extras.holders) {
+        for LockHolder { member, offsets, is_renewed, leader_epoch, .. } in std::mem::take(&mut self.extras.holders) {
             // A leader also loads again after a record has killed the group's last worker, and that delivery counts.
             let session = if leader_epoch == Some(epoch.0) { LockSession::Broken } else { LockSession::OfFormerLeader };
             let member: Arc<str> = member.into();

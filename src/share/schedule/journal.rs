@@ -14,7 +14,7 @@ use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::clock;
 use highwater_proto::metadata::schedule_entry::Kind;
 use highwater_proto::metadata::{
-    ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleOutput, ScheduleStep, Transfer,
+    ScheduleBlock, ScheduleCheckpoint, ScheduleEntry, ScheduleOutput, ScheduleStep, StepReceipt, Transfer,
 };
 use highwater_records::batch::BatchAt;
 use highwater_records::builder::BatchBuilder;
@@ -98,17 +98,24 @@ pub(super) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, 
     Ok(tail)
 }
 
-/// Returns the steps with records in the next piece of the log, and the end of that piece.
-pub(super) fn read_steps(source: &Partition, from: Offset) -> Result<(Vec<Transfer>, Offset), ScheduleError> {
-    let (piece, mut steps) = (Piece::read(source, from, STEPS_READ_BYTES, false)?, Vec::new());
+/// Returns the steps with records in the next piece of the log, the receipts there, and the end of that piece.
+pub(super) fn read_steps(
+    source: &Partition,
+    from: Offset,
+) -> Result<(Vec<Transfer>, Vec<StepReceipt>, Offset), ScheduleError> {
+    let (piece, mut steps, mut receipts) =
+        (Piece::read(source, from, STEPS_READ_BYTES, false)?, Vec::new(), Vec::new());
     for found in piece.batches.iter().filter(|found| found.header.base_offset >= from) {
-        if let Some(Kind::Step(ScheduleStep { transfer, .. }) | Kind::Checkpoint(ScheduleCheckpoint { transfer, .. })) =
-            entry_in(&piece, found, &[STEP, CHECKPOINT])?
+        if let Some(
+            Kind::Step(ScheduleStep { transfer, output, .. })
+            | Kind::Checkpoint(ScheduleCheckpoint { transfer, output, .. }),
+        ) = entry_in(&piece, found, &[STEP, CHECKPOINT])?
         {
+            receipts.extend(output.and_then(|output| output.last_receipt));
             steps.extend(transfer.filter(|step| !step.offsets.is_empty()));
         }
     }
-    Ok((steps, piece.end))
+    Ok((steps, receipts, piece.end))
 }
 
 pub(super) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleBlock, ScheduleError> {

@@ -8,14 +8,17 @@ use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::topic::TopicConfig;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::copies::ONLY_BACKUP_MS_MAX;
+use highwater_metadata::image::mirrors::MirrorState;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_platform::clock;
-use highwater_proto::metadata::{OutputMark, ScheduleOutput, TargetEnd};
+use highwater_proto::metadata::{FormerTarget, OutputMark, ScheduleOutput, StepReceipt, TargetEnd, Transfer};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -27,11 +30,14 @@ const UNKNOWN_END: Offset = Offset(i64::MAX);
 #[derive(Default)]
 pub(super) struct Output {
     stored: ScheduleOutput,
-    /// The partitions of the unsettled steps, that of the newest step first.
-    targets: Vec<TopicPartition>,
+    /// The partition of the newest step.
+    target: Option<TopicPartition>,
     /// The newest mark, and the time from which it may be judged.
     aging: Option<(OutputMark, Instant)>,
 }
+
+/// By the target that a step names: the partition that must get it again.
+pub(super) type Routes = BTreeMap<TopicPartition, TopicPartition>;
 
 impl Output {
     /// `target` is that of the newest step.
@@ -42,9 +48,7 @@ impl Output {
             let target_epoch = known.map_or(LeaderEpoch::NONE, |target| epoch_of(image, target)).0;
             ScheduleOutput { target_epoch, ..ScheduleOutput::default() }
         });
-        let earlier = stored.waiting.iter().flat_map(|mark| &mark.targets).filter_map(|it| partition_of(&it.partition));
-        let targets = target.into_iter().chain(earlier.filter(|id| Some(*id) != target)).collect();
-        Output { stored, targets, aging: None }
+        Output { stored, target, aging: None }
     }
 
     pub(super) fn stored(&self, image: &Image) -> Option<ScheduleOutput> {
@@ -56,39 +60,125 @@ impl Output {
         if self.stored.is_copied && has_target_forked { Offset::ZERO } else { Offset(self.stored.settled_end) }
     }
 
-    /// Whether the newest step's target is a copy of this partition.
-    pub(super) fn is_former_target(&self, id: Option<TopicPartition>) -> bool {
-        id.is_some_and(|id| self.stored.former_targets.contains(&key_of(id)))
+    pub(super) fn last_receipt(&self) -> Option<StepReceipt> {
+        self.stored.last_receipt
     }
 
-    /// Notes the target of the next step.
-    pub(super) fn aim_at(&mut self, target: TopicPartition, image: &Image) {
-        if self.targets.first() != Some(&target) {
-            self.targets.retain(|id| *id != target);
-            self.targets.insert(0, target);
-            self.targets.truncate(TARGETS_MAX);
-            self.stored.former_targets.clear();
-            self.stored.target_epoch = epoch_of(image, target).0;
+    /// Notes that the `count` records of a step have `landed`.
+    pub(super) fn note_sent(&mut self, step: &Transfer, landed: Option<Position>, count: usize) {
+        self.stored.last_receipt = landed.filter(|it| it.offset >= Offset::ZERO).map(|landed| StepReceipt {
+            producer_id: step.producer_id,
+            sequence: step.sequence,
+            epoch: landed.epoch.0,
+            end: landed.offset.0 + count as i64,
+        });
+    }
+
+    /// Notes the target of the step after `last_entry`.
+    pub(super) fn aim_at(&mut self, target: TopicPartition, last_entry: Option<Offset>, image: &Image) {
+        let (stored, last) = (&mut self.stored, self.target.replace(target));
+        if last != Some(target) {
+            let known = stored.former.iter().position(|it| partition_of(&it.partition) == Some(target));
+            let known = known.map(|place| stored.former.remove(place)).filter(|it| it.successor.is_none());
+            let epoch = known.map_or(epoch_of(image, target).0, |it| it.epoch);
+            let steps_end = last_entry.map_or(0, |entry| entry.0 + 1);
+            let former = FormerTarget {
+                partition: last.map(key_of),
+                epoch: std::mem::replace(&mut stored.target_epoch, epoch),
+                steps_end,
+                has_backup: stored.target_has_backup && steps_end > stored.settled_end,
+                successor: None,
+            };
+            if last.is_some() {
+                stored.former.insert(0, former);
+                stored.former.truncate(TARGETS_MAX);
+            }
+        }
+        if let Some(topic) = image.topic(target.topic) {
+            stored.target_has_backup = image.configs.is_uploading(&topic.name);
         }
     }
 
-    /// Whether the target may lack delivered records. It must then get no new step, which would hide the gap.
+    /// Whether a target may lack delivered records. No step may then begin, because it would hide the gap.
     pub(super) fn is_in_doubt(&self, image: &Image) -> bool {
-        self.targets.first().is_some_and(|target| has_forked(image, *target, LeaderEpoch(self.stored.target_epoch)))
+        self.forked(image).next().is_some()
     }
 
-    /// Notes that all unsettled steps were sent again while `target` had this epoch. Their records have new offsets.
-    pub(super) fn note_repeated(&mut self, target: TopicPartition, epoch: LeaderEpoch, image: &Image) {
-        let last = self.targets.first().copied().filter(|last| *last != target).map(key_of);
-        let former = last.into_iter().chain(std::mem::take(&mut self.stored.former_targets));
-        self.aim_at(target, image);
-        if image.mirrors.topics.contains_key(&target.topic) || !image.forks(target).is_empty() {
-            self.stored.former_targets = former.take(TARGETS_MAX).collect();
+    /// A former target counts only while it takes records, so that it cannot hold up the present one.
+    fn forked(&self, image: &Image) -> impl Iterator<Item = TopicPartition> {
+        let former = self.former().filter(move |(id, it)| {
+            it.successor.is_none() && is_writable(image, *id) && led_epoch(image, *id).is_some()
+        });
+        let present = self.target.map(|id| (id, self.stored.target_epoch));
+        let all = former.map(|(id, it)| (id, it.epoch)).chain(present);
+        all.filter(move |(id, epoch)| has_forked(image, *id, LeaderEpoch(*epoch))).map(|(id, _)| id)
+    }
+
+    fn former(&self) -> impl Iterator<Item = (TopicPartition, &FormerTarget)> {
+        self.stored.former.iter().filter_map(|it| Some((partition_of(&it.partition)?, it)))
+    }
+
+    fn targets(&self) -> impl Iterator<Item = TopicPartition> {
+        self.target.into_iter().chain(self.former().filter(|(_, it)| it.successor.is_none()).map(|(id, _)| id))
+    }
+
+    /// Returns the deleted targets of which a restore would lack some records.
+    fn restorable(&self, image: &Image) -> impl Iterator<Item = TopicPartition> {
+        let is_gone = move |id: TopicPartition| image.partition(id).is_none();
+        let deleted = self.former().filter(move |(id, it)| it.has_backup && is_gone(*id));
+        deleted.filter(move |(_, it)| partition_of(&it.successor).is_none_or(is_gone)).map(|(id, _)| id)
+    }
+
+    /// Whether `configured` is new to the schedule, and may be the restored copy of a former target.
+    pub(super) fn is_restored_as(&self, configured: TopicPartition, image: &Image) -> bool {
+        self.restorable(image).next().is_some()
+            && self.targets().all(|id| id.topic != configured.topic)
+            && !image.mirrors.topics.contains_key(&configured.topic)
+            && !image.forks(configured).is_empty()
+    }
+
+    /// Returns the target of the newest step after a repetition, and the routes of that repetition.
+    pub(super) fn plan_repetition(&self, configured: TopicPartition, image: &Image) -> (TopicPartition, Routes) {
+        let mut routes = Routes::from_iter(self.forked(image).filter(|id| is_writable(image, *id)).map(|id| (id, id)));
+        // A restore and a failover give an older copy another id. A promotion loses nothing, and a deletion is meant.
+        let is_older_copy = is_failed_over(image, configured) || has_lost_records(image, configured);
+        routes.extend(self.target.filter(|id| is_older_copy && !is_writable(image, *id)).map(|id| (id, configured)));
+        let is_restored = self.is_restored_as(configured, image);
+        routes.extend(self.restorable(image).filter(|_| is_restored).map(|id| (id, configured)));
+        for (id, former) in self.former() {
+            let route = partition_of(&former.successor).and_then(|successor| routes.get(&successor).copied());
+            routes.extend(route.map(|to| (id, to)));
         }
+        (self.target.filter(|id| is_writable(image, *id) && !is_restored).unwrap_or(configured), routes)
+    }
+
+    /// Notes that the steps were sent again while their destinations had these epochs. Their records have new offsets.
+    pub(super) fn note_repeated(
+        &mut self,
+        (target, last_entry): (TopicPartition, Option<Offset>),
+        routes: &Routes,
+        epochs: &BTreeMap<TopicPartition, LeaderEpoch>,
+        image: &Image,
+    ) {
         if std::mem::take(&mut self.stored.is_copied) {
             self.stored.settled_end = 0;
         }
-        (self.stored.target_epoch, self.stored.waiting, self.aging) = (epoch.0, None, None);
+        let promoted = self.target.filter(|last| *last != target && image.mirrors.topics.contains_key(&target.topic));
+        self.aim_at(target, last_entry, image);
+        for former in &mut self.stored.former {
+            let Some(id) = partition_of(&former.partition) else { continue };
+            former.epoch = epochs.get(&id).map_or(former.epoch, |epoch| epoch.0);
+            if promoted == partition_of(&former.successor).or(Some(id)) {
+                former.successor = Some(key_of(target));
+            }
+            // The targets of the other site are not deleted, so no restore will follow.
+            former.has_backup &= promoted.is_none() || image.partition(id).is_some();
+            if let Some(successor) = routes.get(&id).filter(|to| **to != id) {
+                former.successor = Some(key_of(*successor));
+            }
+        }
+        self.stored.target_epoch = epochs.get(&target).map_or(self.stored.target_epoch, |it| it.0);
+        (self.stored.waiting, self.aging) = (None, None);
     }
 
     /// Settles the steps whose records are safe, and returns the offset at which the log may then start. At present the
@@ -99,7 +189,7 @@ impl Output {
         schedule: &str,
         (steps_end, log_start): (Offset, Offset),
     ) -> Option<Offset> {
-        let Some(&target) = self.targets.first() else { return Some(log_start) };
+        let Some(target) = self.target else { return Some(log_start) };
         let now = clock::now();
         let aged = self.aging.take_if(|(_, at)| *at <= now).map(|(mark, _)| mark);
         let mut start = None;
@@ -108,21 +198,48 @@ impl Output {
             let is_settled = mark.steps_end <= self.stored.settled_end
                 || (self.stored.waiting.is_none()
                     && is_mark_safe(&mut mark, (peers, node), schedule).await
-                    && !self.is_in_doubt(&peers.image()));
+                    && self.may_settle(&mark, &peers.image()));
             if is_settled {
-                let is_covered = |id| mark.targets.iter().skip(1).any(|it| partition_of(&it.partition) == Some(id));
-                self.targets.retain(|id| *id == target || !is_covered(*id));
+                self.stored.former.retain_mut(|former| {
+                    former.has_backup &= former.steps_end > mark.steps_end;
+                    // A link's copy of the journal may still have the steps.
+                    former.steps_end > mark.steps_end || former.successor.is_some()
+                });
                 self.stored.settled_end = self.stored.settled_end.max(mark.steps_end);
                 start = Some(Offset(mark.log_start));
             } else {
                 self.stored.waiting.get_or_insert(mark);
             }
         }
-        let targets = self.targets.iter().map(|id| TargetEnd { partition: Some(key_of(*id)), end: None }).collect();
+        let targets = self.targets().map(|id| TargetEnd { partition: Some(key_of(id)), end: None }).collect();
         let mark = OutputMark { steps_end: steps_end.0, log_start: log_start.0, targets, time_ms: clock::wall_ms() };
         self.aging.get_or_insert((mark, now + settling_time(&peers.image(), node, target)));
         start
     }
+
+    fn may_settle(&self, mark: &OutputMark, image: &Image) -> bool {
+        let is_old = clock::wall_ms().saturating_sub(mark.time_ms) >= ONLY_BACKUP_MS_MAX;
+        !self.is_in_doubt(image) && (is_old || self.restorable(image).next().is_none())
+    }
+}
+
+fn is_failed_over(image: &Image, id: TopicPartition) -> bool {
+    image.mirrors.topics.get(&id.topic).is_some_and(|it| it.state != MirrorState::Promoted { by_failover: false })
+}
+
+/// Whether the partition has a fork. Those before a planned promotion do not count.
+pub(super) fn has_lost_records(image: &Image, id: TopicPartition) -> bool {
+    let seal = image.mirrors.partition(id).and_then(|it| it.seal).filter(|_| !is_failed_over(image, id));
+    has_forked(image, id, seal.map_or(LeaderEpoch::NONE, |seal| seal.leader_epoch))
+}
+
+fn is_writable(image: &Image, id: TopicPartition) -> bool {
+    image.partition(id).is_some() && !image.mirrors.is_read_only(id.topic)
+}
+
+/// Returns the partition's epoch, if it has a leader.
+pub(super) fn led_epoch(image: &Image, id: TopicPartition) -> Option<LeaderEpoch> {
+    image.partition(id).filter(|it| it.leader.is_some()).map(|it| it.leader_epoch)
 }
 
 /// Whether the partition is gone, or may have lost records since `epoch`.

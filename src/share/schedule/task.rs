@@ -108,10 +108,13 @@ impl Task {
             }
             let is_paused = self.shared.peers.image().configs.is_on(&self.source.topic, PAUSED);
             let has_records = scheduler.scanned_end < status.last_stable || scheduler.index.next_due_ms().is_some();
-            let is_in_doubt = scheduler.output.is_in_doubt(&self.shared.peers.image());
+            let target = self.target();
+            let is_in_doubt = scheduler.output.is_in_doubt(&self.shared.peers.image())
+                || target
+                    .as_ref()
+                    .is_ok_and(|(id, _)| scheduler.output.is_restored_as(*id, &self.shared.peers.image()));
             let has_work = has_records || is_in_doubt || scheduler.step_under_way().is_some();
             let now_ms = has_work.then(|| self.shared.clock.now_ms()).flatten();
-            let target = self.target();
             let mut problem = target.clone().err().or((has_work && now_ms.is_none()).then(|| NO_CLOCK.to_string()));
             let delivery = target.ok().zip(now_ms).filter(|_| !is_paused);
 
@@ -249,7 +252,8 @@ impl Task {
         let last = match transfer::goes_to(step, target.topic) {
             false => Some(&*step),
             true => match series.send(&self.shared.peers, step, records).await {
-                Ok(_) => {
+                Ok(landed) => {
+                    scheduler.output.note_sent(step, landed, count);
                     step.offsets.clear();
                     self.shared.delivered.fetch_add(count as u64, Relaxed);
                     return Ok(Ok(()));
@@ -265,7 +269,7 @@ impl Task {
     async fn store_step(&self, scheduler: &mut Scheduler, taken: BTreeMap<i64, u32>) -> Result<(), ScheduleError> {
         let (image, transfer) = (self.shared.peers.image(), scheduler.transfer.clone());
         if let Some(target) = transfer.as_ref().and_then(|step| partition_of(&step.target)) {
-            scheduler.output.aim_at(target, &image);
+            scheduler.output.aim_at(target, scheduler.last_entry, &image);
         }
         let step = Kind::Step(ScheduleStep { transfer, taken, output: scheduler.output.stored(&image) });
         scheduler.last_entry = Some(journal::append(&self.source, self.epoch, vec![step]).await?);

@@ -7,7 +7,11 @@ use crate::output;
 use anyhow::ensure;
 use highwater_client::group::member::{Member, Positions};
 use highwater_client::metadata::Metadata;
+use highwater_ids::{LeaderEpoch, TopicPartition};
+use highwater_metadata::history::Position;
+use highwater_metadata::share_state::sent_marks::{self, SentMark};
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -23,6 +27,15 @@ pub(crate) struct Bookmark {
     member: Member,
     /// `None` in a run that only counts, and so stores nothing.
     heartbeats: Option<JoinHandle<()>>,
+    /// By partition of letters.
+    marks: BTreeMap<usize, Marks>,
+}
+
+#[derive(Default)]
+struct Marks {
+    of_this_run: BTreeMap<(TopicPartition, LeaderEpoch), SentMark>,
+    /// The newest first.
+    earlier: Vec<SentMark>,
 }
 
 impl Bookmark {
@@ -31,7 +44,7 @@ impl Bookmark {
         let name = format!("{REDRIVE_GROUP_PREFIX}{group}");
         let mut member = Member::new(letters, &name);
         if !is_executed {
-            return Ok(Bookmark { member, heartbeats: None });
+            return Ok(Bookmark { member, heartbeats: None, marks: BTreeMap::new() });
         }
         let mut until = None;
         while !member.join_alone().await? {
@@ -52,11 +65,31 @@ impl Bookmark {
                 sleep(HEARTBEAT_INTERVAL).await;
             }
         });
-        Ok(Bookmark { member, heartbeats: Some(heartbeats) })
+        Ok(Bookmark { member, heartbeats: Some(heartbeats), marks: BTreeMap::new() })
     }
 
     pub(crate) async fn positions(&mut self, partitions: &[usize]) -> anyhow::Result<Positions> {
-        self.member.committed(partitions).await
+        let mut positions = Positions::new();
+        for (partition, offset, metadata) in self.member.committed_with_metadata(partitions).await? {
+            let (earlier, lost): (Vec<_>, Vec<_>) =
+                sent_marks::decode(&metadata).into_iter().partition(|mark| mark.first_letter < offset);
+            if !lost.is_empty() {
+                output::note(&format!(
+                    "warning: records were lost since an earlier run, so the letters of partition {partition} count \
+                     again from offset {offset} on"
+                ));
+            }
+            self.marks.entry(partition).or_default().earlier = earlier;
+            positions.insert(partition, offset);
+        }
+        Ok(positions)
+    }
+
+    /// Notes that letters from `first_letter` on must count again if records below `end` get lost.
+    pub(crate) fn note_sent(&mut self, partition: usize, first_letter: i64, end: Position) {
+        let marks = &mut self.marks.entry(partition).or_default().of_this_run;
+        let mark = marks.entry((end.partition, end.epoch)).or_insert(SentMark { first_letter, end });
+        mark.end.offset = mark.end.offset.max(end.offset);
     }
 
     /// Fails if this run is no longer the group's member.
@@ -67,7 +100,9 @@ impl Bookmark {
 
     pub(crate) async fn store(&mut self, partition: usize, next: i64) -> anyhow::Result<()> {
         let positions = Positions::from([(partition, next)]);
-        ensure!(self.heartbeats.is_none() || self.member.commit_lasting(&positions).await?, "{TURN_LOST}");
+        let marks = self.marks.get(&partition).into_iter().flat_map(|it| it.of_this_run.values().chain(&it.earlier));
+        let metadata = sent_marks::encode(marks.copied().filter(|mark| mark.first_letter < next));
+        ensure!(self.heartbeats.is_none() || self.member.commit_lasting(&positions, &metadata).await?, "{TURN_LOST}");
         Ok(())
     }
 

@@ -10,7 +10,8 @@ use highwater_client::errors::code_name;
 use highwater_client::group::coordinator::Coordinator;
 use highwater_client::messages::text;
 use highwater_client::metadata::Metadata;
-use highwater_ids::{TopicId, TopicPartition};
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::history::Position;
 use highwater_metadata::share_state::redrive::{self, unused_from};
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_proto::admin::Redrive;
@@ -37,6 +38,7 @@ pub(crate) struct Status {
     pub last: Option<Redrive>,
     /// Has each partition that the group has begun.
     progress: BTreeMap<TopicPartition, RedriveProgress>,
+    epochs: BTreeMap<TopicPartition, LeaderEpoch>,
     revives_mirrored: bool,
 }
 
@@ -53,6 +55,12 @@ pub(crate) enum Use {
 impl Status {
     pub(crate) fn open_job(&self) -> Option<&Redrive> {
         self.last.as_ref().filter(|job| [redrive::RUNNING, redrive::CANCELLING].contains(&job.state.as_str()))
+    }
+
+    /// Returns the position behind the record of a letter with a copy. No other letter can replace a lost record.
+    pub(crate) fn end_of(&self, letter: &Letter<'_>, partition: TopicPartition) -> Option<Position> {
+        let (epoch, offset) = (*self.epochs.get(&partition)?, Offset(letter.source.offset.saturating_add(1)));
+        letter.has_copy().then_some(Position { partition, epoch, offset })
     }
 
     /// `place` is the partition that holds the letter's `record`.
@@ -107,10 +115,14 @@ impl Jobs {
             return Ok(None);
         };
         let last = redrive::summary(&partitions);
+        let epochs = partitions
+            .iter()
+            .filter_map(|it| partition_of(&it.partition).zip(it.leader_epoch.map(LeaderEpoch)))
+            .collect();
         let progress = partitions
             .into_iter()
             .filter_map(|it| Some((partition_of(&it.partition)?, it.progress.unwrap_or_default())));
-        Ok(Some(Status { last, progress: progress.collect(), revives_mirrored }))
+        Ok(Some(Status { last, progress: progress.collect(), epochs, revives_mirrored }))
     }
 
     /// Call it only after [`Jobs::status`] has found that the coordinator knows jobs.

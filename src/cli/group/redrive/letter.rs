@@ -85,7 +85,7 @@ impl<'a> Letter<'a> {
     }
 
     /// A topic that was recreated under the same name has another record at the letter's offset.
-    fn describes(&self, found: &ReceivedRecord) -> bool {
+    pub(crate) fn describes(&self, found: &ReceivedRecord) -> bool {
         !self.has_copy() || (&found.key, &found.value) == (&self.record.key, &self.record.value)
     }
 }

@@ -78,7 +78,7 @@ impl Revive {
             let part = |(partition, letters): (&TopicPartition, &Vec<LetterRange>)| PartitionRedrive {
                 partition: Some(key_of(*partition)),
                 job: Some(RedriveJob { letters: letters.clone(), ..RedriveJob::default() }),
-                progress: None,
+                ..PartitionRedrive::default()
             };
             let (id, partitions) = (random::uuid().to_string(), found.revivable.iter().map(part).collect());
             bookmark.check_turn().await?;
@@ -131,7 +131,12 @@ impl Revive {
                             (found.has_unread, next) = (true, record.offset);
                             break;
                         }
-                        Use::Revivable(source) => found.add(source, place, record.offset),
+                        Use::Revivable(source) => {
+                            found.add(source, place, record.offset);
+                            if let Some(end) = status.end_of(&letter, source) {
+                                bookmark.note_sent(partition, record.offset, end);
+                            }
+                        }
                         Use::Untrusted => {
                             found.untrusted += 1;
                             first_left.get_or_insert(record.offset);

@@ -12,13 +12,16 @@ use super::topics::{Denied, OpenTopic, Topics};
 use crate::output;
 use anyhow::{Context, bail};
 use highwater_client::consumer::ReceivedRecord;
-use highwater_client::producer::{Acks, Options, Producer, RecordToSend};
-use highwater_ids::{TopicId, TopicPartition};
+use highwater_client::producer::{Acked, Acks, Options, Producer, RecordToSend};
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use highwater_metadata::history::Position;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
+/// Letters between two commits. A killed command sends at most this many again.
+pub(super) const STEP_LETTERS_MAX: usize = 500;
 const DEADLINE: Duration = Duration::from_secs(30);
 /// A broker repeats a letter soon after the first one, so the newest places are enough to find duplicates.
 const REMEMBERED_MAX: usize = 100_000;
@@ -43,6 +46,8 @@ pub(crate) struct Rules {
 
 pub(crate) struct Sender {
     pub report: Report,
+    /// The positions behind the batches of the last step.
+    pub landed: Vec<Position>,
     rules: Rules,
     topics: Topics,
     promoted: Promoted,
@@ -70,6 +75,11 @@ enum Refusal {
          offsets, add --trust-topic {0}"
     )]
     Recreated(String),
+    #[error(
+        "the topic was recreated, and lacks that record. Send the letter's copy elsewhere with --to, or to the new \
+         topic with --trust-topic {0}"
+    )]
+    CopyOfFormerTopic(String),
     #[error("that topic does not exist any more. Send the letter's copy elsewhere with --to")]
     TopicGone,
     #[error(
@@ -91,12 +101,13 @@ struct Output {
     target: Arc<OpenTopic>,
     /// `None` in a run that only counts.
     producer: Option<Producer>,
+    acked: mpsc::Receiver<Acked>,
     records: u64,
 }
 
 impl Sender {
     pub(crate) fn new(topics: Topics, promoted: Promoted, rules: Rules, report: Report) -> Sender {
-        Sender { report, rules, topics, promoted, sources: BTreeMap::new(), seen: HashSet::new() }
+        Sender { report, landed: Vec::new(), rules, topics, promoted, sources: BTreeMap::new(), seen: HashSet::new() }
     }
 
     /// Sends the records of the first letters. Returns how many letters are done, and the failure of the next one. All
@@ -115,7 +126,7 @@ impl Sender {
                 }
             }
         }
-        let Some(Output { target, producer, records }) = output else { return (done, outcome) };
+        let Some(Output { target, producer, mut acked, records }) = output else { return (done, outcome) };
         let topic = &target.metadata.topic;
         if let Some(producer) = producer
             && let Err(error) = producer.finish().await
@@ -124,6 +135,10 @@ impl Sender {
                 format!("topic {topic} may have up to {records} further records, which the next run sends again");
             return (0, Err(error.context(left)));
         }
+        self.landed.extend(std::iter::from_fn(|| acked.try_recv().ok()).filter_map(|batch| {
+            let partition = TopicPartition::new(TopicId(target.id.parse().ok()?), batch.partition.try_into().ok()?);
+            batch.end.map(|(epoch, end)| Position { partition, epoch: LeaderEpoch(epoch), offset: Offset(end) })
+        }));
         self.report.add(topic, records, target.is_compacted);
         (done, outcome)
     }
@@ -235,7 +250,12 @@ impl Sender {
         };
         // In any other topic, an offset without a record belongs to an aborted transaction.
         let may_be_replaced = source.as_ref().is_some_and(|it| it.is_compacted || is_recreated(it));
+        let is_foreign = !is_trusted && self.rules.to.is_none() && source.as_ref().is_some_and(|it| is_recreated(it));
         let original = match original {
+            Original::Found(found) if letter.describes(found) => original,
+            Original::Found(_) | Original::Deleted if is_foreign => {
+                return Ok(Choice::Refused(Refusal::CopyOfFormerTopic(name.clone())));
+            }
             Original::Withdrawn if may_be_replaced && letter.has_copy() => match self.rules.to {
                 Some(_) => Original::Deleted,
                 None => return Ok(Choice::Refused(Refusal::Replaced)),
@@ -259,11 +279,11 @@ impl Sender {
 impl Output {
     async fn start(target: Arc<OpenTopic>, is_executed: bool) -> anyhow::Result<Output> {
         let options = Options { acks: Acks::All, linger: Duration::ZERO, deadline: Some(DEADLINE) };
-        let acked = mpsc::channel(1).0;
+        let (reports, acked) = mpsc::channel(STEP_LETTERS_MAX);
         let producer = match is_executed {
-            true => Some(Producer::start(&target.metadata, target.partitions, options, acked).await?),
+            true => Some(Producer::start(&target.metadata, target.partitions, options, reports).await?),
             false => None,
         };
-        Ok(Output { target, producer, records: 0 })
+        Ok(Output { target, producer, acked, records: 0 })
     }
 }

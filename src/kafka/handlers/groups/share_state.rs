@@ -73,10 +73,11 @@ pub(crate) async fn write(
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|row| state_write(TopicId(topic.topic_id), row)))
         .collect();
-    let holders = writes.iter().flatten().flat_map(|write| &write.extras.holders);
-    let stranded = holders.filter(|holder| holder.leader_epoch.is_none()).map(|holder| holder.member.clone());
-    let departed: BTreeSet<String> =
-        stranded.filter(|member| context.services.groups.has_departed(&request.group_id, member)).collect();
+    let stranded =
+        writes.iter().flatten().filter(|write| write.extras.holders.iter().any(|it| it.leader_epoch.is_none()));
+    let departed: BTreeSet<String> = stranded
+        .flat_map(|write| context.services.groups.departed_holders(&request.group_id, write.partition))
+        .collect();
     let outcome = match writes {
         Some(writes) => context.services.groups.write_share_state(&request.group_id, writes).await,
         None => Err(GroupError::InvalidRequest("a write lacks its sequence number, or has an unknown delivery state")),

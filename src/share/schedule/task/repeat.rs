@@ -5,21 +5,31 @@
 
 use super::{BATCH_BYTES_MAX, CONNECTION_BYTES, Task};
 use crate::schedule::journal;
-use crate::schedule::output::has_forked;
+use crate::schedule::output::{Routes, has_forked, has_lost_records, led_epoch};
 use crate::schedule::scheduler::Scheduler;
 use crate::schedule::types::ScheduleError;
-use crate::transfer::{SendError, Series, offsets_of};
+use crate::transfer::{SendError, Series, is_purged, offsets_of};
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
-use highwater_metadata::image::mirrors::MirrorState;
+use highwater_metadata::history::Position;
+use highwater_metadata::image::Image;
 use highwater_metadata::share_state::{key_of, partition_of};
+use highwater_proto::metadata::{StepReceipt, Transfer};
 use std::collections::BTreeMap;
 
 /// A pass over the journal.
 pub(super) struct Repetition {
-    target: TopicPartition,
-    /// The target's leader epoch when the pass began.
-    epoch: LeaderEpoch,
+    routes: Routes,
+    /// The leader epochs of the destinations when the pass began.
+    epochs: BTreeMap<TopicPartition, LeaderEpoch>,
     next: Offset,
+    /// The last step below `next`. It waits, because the following entry has its receipt.
+    unsent: Option<Transfer>,
+}
+
+impl Repetition {
+    fn is_outdated(&self, image: &Image) -> bool {
+        self.epochs.iter().any(|(id, epoch)| has_forked(image, *id, *epoch))
+    }
 }
 
 impl Task {
@@ -33,25 +43,21 @@ impl Task {
     ) -> Result<(Scheduler, Option<String>), ScheduleError> {
         let (peers, source, image) = (&self.shared.peers, self.source.clone(), self.shared.peers.image());
         let problem = |error: SendError| Some(format!("cannot repeat the records that the target has lost: {error}"));
-        let is_writable = |id: &TopicPartition| image.partition(*id).is_some() && !image.mirrors.is_read_only(id.topic);
-        let last = scheduler.transfer.as_ref().and_then(|step| partition_of(&step.target));
-        let target = last.filter(is_writable).unwrap_or(configured);
-        let Some(epoch) = image.partition(target).filter(|it| it.leader.is_some()).map(|it| it.leader_epoch) else {
-            return Ok((scheduler, problem(SendError::NoLeader(target.partition))));
-        };
-        // A restore and a failover give an older copy another id. A promotion loses nothing, and a deletion is meant.
-        let mirror = image.mirrors.topics.get(&target.topic);
-        let is_failed_over = mirror.is_some_and(|it| it.state != MirrorState::Promoted { by_failover: false });
-        let seal = image.mirrors.partition(target).and_then(|it| it.seal).filter(|_| !is_failed_over);
-        let has_lost = has_forked(&image, target, seal.map_or(LeaderEpoch::NONE, |seal| seal.leader_epoch));
-        let is_older_copy = is_failed_over || has_lost;
-        repetition.take_if(|pass| pass.target != target || has_forked(&image, target, pass.epoch));
-        let first = scheduler.output.settled_end(has_lost).max(scheduler.log_start);
-        let pass = repetition.get_or_insert(Repetition { target, epoch, next: first });
+        let (target, routes) = scheduler.output.plan_repetition(configured, &image);
+        let mut epochs = BTreeMap::new();
+        for id in routes.values() {
+            let Some(epoch) = led_epoch(&image, *id) else {
+                return Ok((scheduler, problem(SendError::NoLeader(id.partition))));
+            };
+            epochs.insert(*id, epoch);
+        }
+        repetition.take_if(|pass| pass.routes != routes || pass.is_outdated(&image));
+        let first = scheduler.output.settled_end(has_lost_records(&image, target)).max(scheduler.log_start);
+        let pass = repetition.get_or_insert(Repetition { routes, epochs, next: first, unsent: None });
 
         let from = pass.next;
         if scheduler.last_entry < Some(from) {
-            scheduler.output.note_repeated(target, pass.epoch, &image);
+            scheduler.output.note_repeated((target, scheduler.last_entry), &pass.routes, &pass.epochs, &image);
             if let Some(step) = &mut scheduler.transfer {
                 step.target = Some(key_of(target));
             }
@@ -60,20 +66,19 @@ impl Task {
             return Ok((scheduler, None));
         }
         let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
-        let (steps, end) = self.blocking((), move |()| journal::read_steps(&source, from)).await?.1;
+        let (steps, mut receipts, end) = self.blocking((), move |()| journal::read_steps(&source, from)).await?.1;
+        receipts.extend(scheduler.output.last_receipt());
+        let mut steps = Vec::from_iter(pass.unsent.clone().into_iter().chain(steps));
+        steps.retain(|step| !is_step_purged(step, &receipts, &image));
+        let unsent = steps.pop_if(|_| scheduler.last_entry >= Some(end));
         for mut step in steps {
-            match partition_of(&step.target) {
-                Some(own) if is_writable(&own) => {}
-                own if is_older_copy && (own == last || scheduler.output.is_former_target(own)) => {
-                    step.target = Some(key_of(target))
-                }
-                _ => continue,
-            }
+            let Some(&destination) = partition_of(&step.target).and_then(|own| pass.routes.get(&own)) else { continue };
+            step.target = Some(key_of(destination));
             let offsets = offsets_of(&step);
             let records;
             (scheduler, records) = self.blocking(scheduler, move |it| it.batch_again(&offsets, now_ms)).await?;
             memory.resize(BATCH_BYTES_MAX.max(2 * records.size() + CONNECTION_BYTES));
-            if has_forked(&peers.image(), target, pass.epoch) {
+            if pass.is_outdated(&peers.image()) {
                 return Ok((scheduler, None));
             }
             match Series::default().send(peers, &step, records).await {
@@ -81,7 +86,14 @@ impl Task {
                 Err(error) => return Ok((scheduler, problem(error))),
             }
         }
-        pass.next = end;
+        (pass.next, pass.unsent) = (end, unsent);
         Ok((scheduler, None))
     }
+}
+
+fn is_step_purged(step: &Transfer, receipts: &[StepReceipt], image: &Image) -> bool {
+    let receipt = receipts.iter().find(|it| (it.producer_id, it.sequence) == (step.producer_id, step.sequence));
+    receipt.zip(partition_of(&step.target)).is_some_and(|(receipt, partition)| {
+        is_purged(image, Position { partition, epoch: LeaderEpoch(receipt.epoch), offset: Offset(receipt.end) })
+    })
 }
