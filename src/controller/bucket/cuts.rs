@@ -25,7 +25,7 @@ const PENDING_MIN: usize = 2;
 pub(super) struct LogEnds {
     /// A later cut lowers an end that is unknown.
     pub uploading: BTreeMap<TopicPartition, Offset>,
-    /// Empty logs are left out.
+    /// Logs that never had a record are left out.
     pub untiered: Vec<(TopicPartition, LogEnd)>,
 }
 

@@ -252,9 +252,7 @@ impl Writer {
             let epoch = image.partition(state.partition).map(|partition| partition.leader_epoch);
             let is_current = state.is_leader && epoch.is_some_and(|epoch| state.leader_epoch >= epoch);
             match ends.get_mut(&state.partition).filter(|_| is_current) {
-                Some((false, _))
-                    if state.log_start == state.log_end && !image.tiers.partitions.contains_key(&state.partition) =>
-                {
+                Some((false, _)) if state.log_end.0 == 0 && !image.tiers.partitions.contains_key(&state.partition) => {
                     ends.remove(&state.partition);
                 }
                 Some((_, end)) => *end = LogEnd { last_epoch: state.last_epoch, offset: state.log_end },
