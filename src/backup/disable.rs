@@ -85,10 +85,8 @@ async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTie
     let (mut report, mut copies, mut problems) = (DisableTierResponse::default(), BTreeMap::new(), BTreeMap::new());
     for node in nodes {
         if !image.is_alive(node) {
-            let advice = format!(
-                "the broker is down; start it, or give its disk up with `highwater broker remove {node} --force`"
-            );
-            problems.insert(node, advice);
+            let advice = "the broker is down; start it, or move its replicas away with `highwater topic reassign`";
+            problems.insert(node, advice.to_string());
             continue;
         }
         let request = DescribeCopiesRequest { topic: topic.name.clone(), partition: None };
@@ -105,7 +103,7 @@ async fn look(cluster: &TierCluster, image: &Image, topic: &Topic) -> DisableTie
         let id = TopicPartition::new(topic.id, number);
         let (entry, has_ended) =
             (image.tiers.partitions.get(&id).copied().unwrap_or_default(), image.has_ended_tiering(id));
-        // A broker that was removed by force stays among the replicas. The leader's disk takes its place.
+        // A broker that was removed by force stays among the replicas until its move completes.
         for node in partition.replicas.iter().filter(|it| image.brokers.contains_key(*it) || partition.leader.is_none())
         {
             report.replicas += 1;

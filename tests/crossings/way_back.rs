@@ -480,14 +480,16 @@ fn the_hold_outlasts_a_full_disk_and_the_retention_of_offsets() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
-fn tiering_ends_without_a_broker_that_was_removed_by_force() {
+fn tiering_ends_once_the_replica_of_a_dead_broker_is_moved_away() {
     let (_bucket, store) = bucket();
     let cluster = start("back-removed", 3, &store, &[]);
-    cluster.create_topic("t", 1, 3, &TIERED);
+    cluster.create_topic("t", 1, 3, &["remote.storage.enable=true"]);
     produce(&cluster, "t", 0..100);
     json(&cluster, "tier sync");
     cluster.stop(3);
-    until_ok(&cluster, 1, "broker remove 3 --force");
+    json(&cluster, "topic config set t remote.storage.enable=false remote.log.delete.on.disable=true --yes");
+    assert!(cli(&cluster, "doctor -o json").stdout().contains("move their replicas away"));
+    cli(&cluster, "topic reassign t -r 1,2").assert_ok("topic reassign");
     cli(&cluster, "tier disable t").assert_ok("tier disable");
     assert_eq!(consume(&cluster, "t --from-beginning"), Vec::from_iter(0..100));
 }

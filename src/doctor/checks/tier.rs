@@ -48,7 +48,7 @@ fn ending(facts: &Facts) -> Option<Finding> {
         let names = first_listed(names, NAMED_MAX);
         Finding::new(Warning, format!("Tiering is off, but replicas of {names} may lack the oldest records."))
             .because("Until all replicas have them, those records stay in the bucket, and nothing is compacted.")
-            .mend("The replicas copy them by themselves. Leave room on the disks. Start brokers that are down, or give their disks up with `highwater broker remove ID --force`.")
+            .mend("The replicas copy them by themselves. Leave room on the disks. Start brokers that are down, or move their replicas away with `highwater topic reassign`.")
             .run("highwater tier status")
     })
 }
