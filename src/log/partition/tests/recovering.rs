@@ -122,8 +122,9 @@ fn a_lost_header_in_the_middle_ends_the_log_there() {
         image.lay_out(&path);
         let file = File::open(&first).unwrap();
         let position = (batch.position + 16) as u64;
-        let byte = file.read_vec_at(1, position).unwrap()[0];
-        file.write_at(&[byte ^ 0x60], position).unwrap();
+        // The magic, and the CRC by which it could be rebuilt.
+        let bytes = file.read_vec_at(2, position).unwrap();
+        file.write_at(&[bytes[0] ^ 0x60, bytes[1] ^ 0x60], position).unwrap();
         let mut log = open(&folder, small());
         assert_eq!(log.log_end(), batch.header.base_offset, "batch {i}");
         assert_eq!(log.segments.len(), 1, "later segments do not follow any more");

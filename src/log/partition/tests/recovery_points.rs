@@ -45,7 +45,7 @@ fn bytes_below_the_point_are_left_to_the_scrub_unless_the_point_is_in_doubt() {
         append(&mut log, 5, 1);
         let path = log.folder().to_path_buf();
         drop((log, folder));
-        File::open(&path.join(SEGMENT)).unwrap().write_at(b"x", 60).unwrap();
+        File::open(&path.join(SEGMENT)).unwrap().write_at(b"xx", 60).unwrap();
         doubt(&path);
         let log = open(&LogFolder::open(data.path(), false).unwrap(), indexed());
         let scrubbed = log.reader().check(ScrubCursor::default(), ALL, u64::MAX).unwrap();
