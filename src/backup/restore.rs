@@ -89,7 +89,7 @@ async fn prepare(
     if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
         restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
     }
-    let lost_letters = letters::set_back(&mut contents, request.newest_offsets);
+    let lost_letters = letters::set_back(&mut contents, source.checkpoint.supplement.as_ref(), request.newest_offsets);
     let secrets = open_secrets(bucket, &source, request).await;
     let plan = Plan::of(cluster, &source.checkpoint, contents, secrets.as_ref().ok(), request, progress).await?;
     let schemas = SavedSchemas::read(bucket, &source).await?;

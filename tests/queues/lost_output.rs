@@ -178,10 +178,11 @@ fn a_restore_passes_no_dead_record_whose_letter_has_no_backup() {
     let lost = start_tiered("letters-lost", bucket.path());
     lost.create_topic("jobs", 1, 1, &[TIERED]);
     run(&lost, "seq 3 | highwater produce jobs");
-    for (group, configs) in [("bare", &[ACCEPTS_LETTERS][..]), ("saved", &[ACCEPTS_LETTERS, TIERED][..])] {
+    let (bare, saved) = (&[ACCEPTS_LETTERS][..], &[ACCEPTS_LETTERS, TIERED][..]);
+    for (group, configs, ack) in [("bare", bare, "reject"), ("saved", saved, "reject"), ("well", bare, "accept")] {
         lost.create_topic(&format!("dlq.{group}"), 1, 1, configs);
         configure(&lost, group, &format!("errors.deadletterqueue.topic.name=dlq.{group}"));
-        records(&lost, &format!("jobs --share {group} --max 2 --ack reject"));
+        records(&lost, &format!("jobs --share {group} --max 2 --ack {ack}"));
         wait_described(&lost, group, "the start has passed the dead records", |it| {
             it["partitions"][0]["committed"] == 2
         });
@@ -191,7 +192,7 @@ fn a_restore_passes_no_dead_record_whose_letter_has_no_backup() {
     let cluster = start_tiered("letters-restored", bucket.path());
     wait_for_success(&cluster, "highwater cluster restore --yes");
     let next = |group| run(&cluster, &format!("highwater consume jobs --share {group} --max 1"));
-    assert_eq!(["bare", "saved"].map(next), ["1\n", "3\n"]);
+    assert_eq!(["bare", "saved", "well"].map(next), ["1\n", "3\n", "3\n"]);
 }
 
 #[test]

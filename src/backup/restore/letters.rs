@@ -7,14 +7,23 @@ use highwater_metadata::command::ConfigResource;
 use highwater_text::words::named;
 use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
 use highwater_tier::checkpoint::offsets::{PackedOffsets, PartitionOffset, SHARE_START};
+use highwater_tier::checkpoint::supplement::Supplement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Moves the starts of those groups to the oldest records, unless the operator `keeps_starts`. Returns a warning.
-pub(super) fn set_back(contents: &mut Contents, keeps_starts: bool) -> Option<String> {
+pub(super) fn set_back(contents: &mut Contents, supplement: Option<&Supplement>, keeps_starts: bool) -> Option<String> {
+    // The newest offsets are later than these ends.
+    let ends = supplement.and_then(|it| it.untiered_ends.as_ref()).filter(|_| !keeps_starts);
+    let written = ends.map(|ends| BTreeSet::from_iter(ends.iter().map(|(id, _)| id.topic)));
+    let may_have_letters = |topic: &SavedTopic| {
+        written.as_ref().is_none_or(|it| it.contains(&topic.id))
+            || topic.partitions.iter().any(|it| it.tiered.is_some())
+    };
     let topics = BTreeMap::from_iter(contents.topics.iter().map(|topic| (&topic.name, topic)));
     let exposed = BTreeSet::from_iter(contents.configs.iter().filter_map(|(resource, configs)| {
         let ConfigResource::Group(group) = resource else { return None };
-        (!is_uploading(topics.get(configs.get(DEAD_LETTER_TOPIC.name())?)?)).then_some(group)
+        let letters = topics.get(configs.get(DEAD_LETTER_TOPIC.name())?)?;
+        (!is_uploading(letters) && may_have_letters(letters)).then_some(group)
     }));
     let mut ahead = BTreeSet::new();
     for saved in contents.offsets.values_mut().flatten().filter(|saved| exposed.contains(&saved.group)) {

@@ -118,8 +118,8 @@ impl Writer {
             restored_from: None,
             schemas: self.save_schemas(&image, number, is_forced).await?,
             next_schema_id: image.allows(Feature::Schemas).then(|| image.schemas.id_above_all()),
-            untiered_ends,
-            mirrors: (!image.mirrors.is_unused()).then(|| image.mirrors.clone()),
+            untiered_ends: untiered_ends.filter(|_| image.allows(Feature::Hold)),
+            mirrors: (image.allows(Feature::Hold) && !image.mirrors.is_unused()).then(|| image.mirrors.clone()),
         };
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =
