@@ -1,8 +1,11 @@
 //! Switches of sites meet backups, dead letters, pauses and purges.
 
 use super::table::site::Site;
-use crate::mirror::support::{assert_refused, create_link, mirror, read};
+use crate::mirror::support::{assert_refused, copied, create_link, mirror, read, wait_status};
 use crate::share::queue::Queue;
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use std::time::Duration;
 
 const READ: &str = "highwater consume --from-beginning --until-end";
 
@@ -124,4 +127,56 @@ fn a_replica_of_a_mirror_that_has_missed_a_purge_brings_nothing_back() {
     west.cluster.kill(2);
     west.cluster.start_node(1);
     assert_eq!(west.wait_for(&format!("{READ} t")), "");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_switch_back_skips_no_backlog_that_only_the_other_site_has() {
+    let (east, west) = (Site::start("reversals-backlog", 1), Site::start("reversals-backlog-west", 1));
+    east.run(
+        "for t in unread read due; do highwater topic create $t --partitions 1; seq 9 | highwater produce $t; done",
+    );
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    west.wait_for("highwater mirror promote l");
+    west.run(&format!(
+        "for t in unread due; do {READ} $t --group $t --max 2; done; highwater topic config set due retention.ms=1"
+    ));
+    east.run("for t in unread read due; do highwater topic purge $t --yes; done");
+    let said = reverse(&east, &west, "");
+    assert_refused(&mirror(&east.cluster, &["promote", "l"]), "0 to 8 of unread-0, and group unread would skip");
+    assert!(said.contains("that groups still read"), "{said}");
+    assert!(!east.run("highwater mirror promote l due 2>&1").contains("oldest records"));
+    assert!(east.run("highwater mirror promote l read 2>&1").contains("0 to 8 of read-0"));
+    east.run("highwater topic delete unread --yes");
+    east.wait_for("highwater mirror promote l unread");
+    assert_eq!(east.run(&format!("{READ} unread --group unread")).lines().count(), 7);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_names_the_commits_results_and_letters_outside_of_its_tails() {
+    let (east, west) = (Site::start("reversals-named", 1), Site::start("reversals-named-west", 1));
+    east.run("for t in in out; do highwater topic create $t --partitions 1; seq 3 | highwater produce $t; done");
+    east.run(&format!("{READ} in --group known; highwater topic create dlq.closed"));
+    let (mut config, wait) = (ClientConfig::new(), Duration::from_secs(60));
+    config.set("bootstrap.servers", east.bootstrap()).set("transaction.timeout.ms", "600000");
+    let producer: BaseProducer = config.set("transactional.id", "late").create().unwrap();
+    producer.init_transactions(wait).and_then(|()| producer.begin_transaction()).unwrap();
+    producer.send(BaseRecord::<str, str>::to("out").payload("late")).unwrap();
+    producer.flush(wait).unwrap();
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    wait_status(&west.cluster, "l", "all is copied", |it| copied(it, "out") == 4 && copied(it, "in") == 3);
+    west.run(&format!("highwater mirror failover l --yes; {READ} in --group known"));
+    producer.commit_transaction(wait).unwrap();
+    east.wait_for(&format!("{READ} out | grep late"));
+    east.run(&format!(
+        "{READ} in --group new
+        highwater group config set queue share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.closed
+        highwater consume in --share queue --max 3 --ack reject"
+    ));
+    let refused =
+        mirror(&east.cluster, &["reverse", "l", "--source", &west.bootstrap(), "--groups", ".*", "--cut-tail"]);
+    assert_refused(&refused, "3 dead records in in-0");
+    assert_refused(&refused, "transactions within the offsets 3 to 3 of partition 0");
+    assert_refused(&refused, "groups new, queue: It keeps progress");
 }

@@ -64,6 +64,7 @@ fn a_link_neither_shortens_nor_purges_a_protected_copy() {
     east.run("seq 10 | highwater produce t; highwater topic purge t --yes");
     west.cluster.start_node(1);
     wait_problem(&west, "t-0 is stopped");
+    assert_eq!(mirror(&west.cluster, &["status", "l"]).stdout().matches("problem: t-0").count(), 1);
     assert_refused(&mirror(&west.cluster, &["resume", "l", "t"]), "protected");
     assert_eq!(read(&west.cluster, "t").len(), 10);
 }

@@ -1,7 +1,7 @@
 //! Lets the leaders find the offsets at which the two clusters of a reversal part.
 
 use super::links::Links;
-use super::reversal::{not_led, retried};
+use super::retries::{not_led, retried};
 use super::settings;
 use futures::future::try_join_all;
 use highwater_admin_context::errors;

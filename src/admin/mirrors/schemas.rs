@@ -65,7 +65,8 @@ pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, is
                 "schemas",
                 "",
                 problem,
-                "Register new schemas at the source until then. ACLs for subjects are not copied.",
+                "Register new schemas at the source until then. ACLs for subjects are copied only from Highwater 0.6 \
+                 or later.",
             );
         }
     }

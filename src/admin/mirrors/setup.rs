@@ -1,7 +1,8 @@
 //! Checks a source, creates a link, and reverses one.
 
 use super::links::{self, Links};
-use super::reversal::{self, Reversal};
+use super::reversal::groups::date_after_groups;
+use super::reversal::losses::Reversal;
 use super::{common_ends, schedules, schemas, settings};
 use highwater_admin_context::errors;
 use highwater_metadata::access::acl::Acl;
@@ -84,7 +85,7 @@ pub(crate) async fn reverse(
     }
     let mut plan = engine.plan_reverse(&name, &settings, &topics, &reversible).await.map_err(errors::of_cutover)?;
     common_ends::prove(links, turns, &settings, &mut plan).await?;
-    reversal::date_after_groups(links, &selection, &mut plan).await?;
+    date_after_groups(links, &selection, &mut plan).await?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
     for (topic, reason) in &plan.left_out {
@@ -92,7 +93,7 @@ pub(crate) async fn reverse(
         report.add(Severity::Warning, "topic", topic, problem, "Correct that, or leave it out with --exclude-topics.");
     }
     let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
-    let losses = reversal.measure(&mut report).await?;
+    let losses = reversal.measure(&engine.probe(&settings), &mut report).await?;
     schedules::warn_of_split(&image, &mut report);
     schemas::check(links, &name, &settings, true, &mut report).await;
     report.findings.sort_by_key(|finding| Reverse(finding.severity));

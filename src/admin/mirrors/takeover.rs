@@ -2,7 +2,7 @@
 
 use super::links::{self, LinkTopics, Links};
 use super::promotion::{Promotion, RETRY_PAUSE};
-use super::{bans, schedules, schemas};
+use super::{backlogs, bans, schedules, schemas};
 use futures::TryFutureExt;
 use highwater_admin_context::errors;
 use highwater_metadata::image::Image;
@@ -63,6 +63,7 @@ async fn try_to_promote(
         return Ok(ChangeMirrorResponse { warnings, ..Default::default() });
     }
 
+    warnings.extend(backlogs::check(links, link, &names, deadline).await.map_err(refusal)?);
     schedules::check_paused(links, link, &names).await.map_err(refusal)?;
     if request.deny_writes {
         bans::impose(links, link, &names).await.map_err(refusal)?;

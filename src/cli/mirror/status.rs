@@ -122,12 +122,29 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
         output::line("")?;
         table.align_right(&numbers).print()?;
     }
-    let troubled = link.topics.iter().filter(|topic| !topic.reason.is_empty());
-    let problems = troubled.map(|topic| topic.reason.clone()).chain(link.problems.clone());
-    problems.enumerate().try_for_each(|(place, problem)| {
+    problems(link).iter().enumerate().try_for_each(|(place, problem)| {
         (place == 0).then(|| output::line("")).transpose()?;
         output::line(format!("problem: {problem}"))
     })
+}
+
+/// A topic and its leader both report a stopped partition. The leader may know more.
+fn problems(link: &MirrorLink) -> Vec<String> {
+    let (mut lines, mut others) = (Vec::new(), link.problems.clone());
+    for reason in link.topics.iter().map(|topic| &topic.reason).filter(|reason| !reason.is_empty()) {
+        let merged = reason.split_once(" is stopped: ").and_then(|(partition, fault)| {
+            let (place, line) = others.iter().enumerate().find_map(|(place, other)| {
+                let (subject, text) = other.split_once(": ")?;
+                let verb = if subject == partition { "is" } else { "are" };
+                let is_same = subject.split(' ').next() == Some(partition) && text.starts_with(fault);
+                is_same.then(|| (place, format!("{subject} {verb} stopped: {text}")))
+            })?;
+            others.remove(place);
+            Some(line)
+        });
+        lines.push(merged.unwrap_or_else(|| reason.clone()));
+    }
+    [lines, others].concat()
 }
 
 fn records(lag: MirrorLag) -> String {

@@ -122,7 +122,10 @@ fn judge(
     };
     // Copies have no leader epoch.
     let may_have_run = is_promoted || !ours.members.is_empty() || !ours.rebalances.is_empty() || row.leader_epoch >= 0;
-    if here < lowest {
+    let waiting_letters = row.queue.as_ref().map_or(0, |queue| queue.archiving);
+    if waiting_letters > 0 && !is_promoted && ours.members.is_empty() {
+        Some((true, format!("{there}, and has {waiting_letters} dead records here whose letters are not written")))
+    } else if here < lowest {
         Some((true, format!("{there} and at {here} here, so it would repeat records")))
     } else if here > *offset && may_have_run {
         Some((false, format!("{there}, and has gone on to {here} here")))

@@ -1,0 +1,86 @@
+//! Names all that a reversal would lose, before it changes anything.
+
+use super::losses::{Losses, Reversal, describe, topics_of};
+use crate::mirrors::retries::retried;
+use highwater_metadata::levels::Feature;
+use highwater_mirror::check::{Report, Severity};
+use highwater_mirror::source::client::Source;
+use tonic::Status;
+
+impl Reversal<'_> {
+    /// Adds the losses to the report: as errors where the operator has not consented. Changes nothing.
+    pub(crate) async fn measure(&self, source: &Source, report: &mut Report) -> Result<Losses, Status> {
+        let losses = retried(|| self.losses()).await?;
+        for topic in topics_of(&losses.tails) {
+            let (count, offsets) = describe(&losses.tails, topic);
+            let problem = format!("The other cluster never got the last {count} offsets: {offsets}.");
+            let (severity, remedy) = match self.cuts_tail {
+                true => (Severity::Warning, "They are deleted."),
+                false => {
+                    (Severity::Error, "Stop the producers here, save the records that you need, and add --cut-tail.")
+                }
+            };
+            report.add(severity, "topic", topic, problem, remedy);
+        }
+        self.report_limits(&losses, report);
+        for topic in topics_of(&losses.heads) {
+            let (count, offsets) = describe(&losses.heads, topic);
+            let problem = format!("The other cluster no longer has the first {count} offsets: {offsets}.");
+            let (severity, remedy) = match self.cuts_head {
+                true => (Severity::Warning, "They are deleted, because a mirror follows its source's start."),
+                false => {
+                    (Severity::Error, "A mirror deletes them too. Save the records that you need, and add --cut-head.")
+                }
+            };
+            report.add(severity, "topic", topic, problem, remedy);
+        }
+        retried(|| self.overruns(&losses)).await?.iter().for_each(|overrun| overrun.report_obstacles(report));
+        self.report_groups(source, &losses, report).await?;
+        if let Err(error) = self.warn_of_cut_transactions(source, &losses, report).await {
+            let problem = format!("The transactions that were open at the cut are not known: {error}.");
+            report.add(Severity::Warning, "link", self.link, problem, "The cut aborts them, also committed ones.");
+        }
+        if let Err(status) = self.warn_of_open_transactions(report).await {
+            let problem = format!("The open transactions here are not known: {}.", status.message());
+            report.add(Severity::Warning, "link", self.link, problem, "Stop the transactional producers here.");
+        }
+        Ok(losses)
+    }
+
+    /// Names the cuts that cannot be made, and those that take more than the records that differ.
+    fn report_limits(&self, losses: &Losses, report: &mut Report) {
+        let image = self.links.image();
+        for topic in topics_of(&losses.tails).into_iter().chain(topics_of(&losses.heads)) {
+            if image.is_protected(topic) {
+                let remedy = "Save the records that you need, and set highwater.protected=false.";
+                report.add(
+                    Severity::Error,
+                    "topic",
+                    topic,
+                    "It is protected, and would lose records.".to_string(),
+                    remedy,
+                );
+            }
+        }
+        let copy_again = "Save the records that you need, delete the topic here, and let a link copy it again.";
+        for (name, id, common_end) in self.plan.partitions() {
+            if let Some(refusal) = self.plan.rejoining.get(&id).and(image.require(Feature::MirrorRejoin).err()) {
+                report.add(Severity::Error, "topic", name, format!("It cannot be cut: {refusal}."), copy_again);
+            }
+            let Some(tail) = losses.tails.get(&(name.to_string(), id.partition)) else { continue };
+            if image.tiers.partitions.get(&id).is_some_and(|entry| entry.covered_end() > common_end) {
+                let problem = "It is tiered beyond the offset where the two clusters part";
+                if let Err(refusal) = image.require(Feature::MirrorRejoin) {
+                    let problem = format!("{problem}, so it cannot be cut: {refusal}.");
+                    report.add(Severity::Error, "topic", name, problem, copy_again);
+                } else {
+                    let remedy = "The cut takes all of such a partition, and the link copies and uploads it again.";
+                    report.add(Severity::Warning, "topic", name, format!("{problem}."), remedy);
+                }
+            } else if common_end < tail.start && image.schedule_target(name).is_some() {
+                let problem = "This cluster has deleted records that may still be pending in the other one.";
+                report.add(Severity::Note, "topic", name, problem, "The cut takes all, and the link copies it again.");
+            }
+        }
+    }
+}
