@@ -10,6 +10,7 @@ use super::error::{ControllerError, PROPOSE_TIMEOUT, check_leads};
 use super::fitness::Fitness;
 use super::hold;
 use super::last_copy;
+use super::lost_ends::{self, LostEnd};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
@@ -24,7 +25,7 @@ use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent,
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
-use highwater_proto::metadata::{HistoryChange, LeadersChange, SchemasChange, change};
+use highwater_proto::metadata::{ForkReport, HistoryChange, LeadersChange, SchemasChange, change};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -214,6 +215,10 @@ impl Controller {
             Intent::ChangeHistory(encoded) => {
                 let change =
                     HistoryChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                // A report of a fork that has not begun yet asks for one.
+                if !change.forks.is_empty() && change.forks.iter().all(|it| it.fork_epoch > it.leader_epoch) {
+                    return self.elect_longest(&image, &change.forks).await;
+                }
                 let (index, answer) = self.propose(Command::from(change::Kind::History(change))).await?;
                 Ok((index, one_result(answer)))
             }
@@ -329,6 +334,23 @@ impl Controller {
                 unclean::choose(image, id, &brokers?, &states.collect())
             })
             .collect()
+    }
+
+    /// Fails unless all forks are stored, because the reporting broker forgets its losses afterwards.
+    async fn elect_longest(
+        &self,
+        image: &Image,
+        reports: &[ForkReport],
+    ) -> Result<(RaftIndex, IntentAnswer), ControllerError> {
+        let losses: Vec<LostEnd<'_>> = reports.iter().filter_map(|report| LostEnd::of(image, report)).collect();
+        let asked: Vec<_> = losses.iter().flat_map(LostEnd::others).collect();
+        let told = self.ask_replica_states(asked).await;
+        let elections = losses.iter().map(|loss| loss.choose(image, &told)).collect::<Result<Vec<_>, _>>()?;
+        let plan = elections_plan(elections.into_iter().map(Ok));
+        match self.commit_results(image, plan).await? {
+            (_, IntentAnswer::Results(results)) if results.iter().any(Result::is_err) => Err(lost_ends::outdated()),
+            response => Ok(response),
+        }
     }
 
     /// Commits an entry that changes nothing. Nodes of every release can apply it.

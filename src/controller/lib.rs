@@ -59,6 +59,7 @@ mod hold;
 mod isr_change;
 mod last_copy;
 pub mod liveness;
+mod lost_ends;
 mod mirrors;
 pub mod moves;
 pub mod placement;

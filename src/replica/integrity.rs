@@ -153,7 +153,7 @@ async fn report(node: &ReplicaContext, controller: &dyn ControllerChannel, damag
     let intent = Intent::ReportDamage { broker: node.broker, epoch: node.epoch(), reports: reports.clone() };
     match controller.submit(intent, ANSWER_TIMEOUT).await {
         Ok(IntentAnswer::Results(results)) if results.len() == partitions.len() => {
-            // A last copy will give the offsets of its lost records to new ones. The broker is still fenced.
+            // New records will take the offsets that a last copy has lost. It does not lead before that is stored.
             let is_last = Err(MetadataError::NoOtherReplica(node.broker).into());
             let last = (0..results.len()).filter(|at| results[*at] == is_last);
             let forks = Vec::from_iter(last.filter_map(|at| partitions[at].fork_of_lost_end(reports[at].leader_epoch)));

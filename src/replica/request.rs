@@ -84,6 +84,8 @@ pub struct FollowerState {
     pub refused: bool,
     /// The follower is filling a damaged range, and its log continues behind the offset that it asks for.
     pub fills: bool,
+    /// The follower empties its compacted copy if the records do not fit.
+    pub empties: bool,
     pub compaction: FollowerCompaction,
 }
 
@@ -151,6 +153,8 @@ pub(super) struct Position {
     /// The fetch fills a damaged range, and this log goes on behind it. A leader whose log ends there has a different
     /// log.
     pub fills: bool,
+    /// The follower empties its compacted copy if the records do not fit.
+    pub empties: bool,
     pub compaction: FollowerCompaction,
 }
 

@@ -270,8 +270,9 @@ impl Replica {
 
 /// Returns the fetch that a follower sends from `position`.
 pub(super) fn fetch_of(position: &Position, broker: BrokerId, broker_epoch: BrokerEpoch) -> ReadRequest {
-    let &Position { last_fetched_epoch, log_start, refused, fills, compaction, .. } = position;
-    let follower = FollowerState { broker, broker_epoch, last_fetched_epoch, log_start, refused, fills, compaction };
+    let &Position { last_fetched_epoch, log_start, refused, fills, empties, compaction, .. } = position;
+    let follower =
+        FollowerState { broker, broker_epoch, last_fetched_epoch, log_start, refused, fills, empties, compaction };
     ReadRequest { follower: Some(follower), ..ReadRequest::at(position.offset, 1 << 20, position.leader_epoch) }
 }
 
@@ -286,6 +287,7 @@ pub(super) fn first_fetch(broker: i32, broker_epoch: i64, leader_epoch: i32) -> 
         needs_flush: false,
         refused: false,
         fills: false,
+        empties: false,
         compaction: Default::default(),
     };
     fetch_of(&position, BrokerId(broker), BrokerEpoch(broker_epoch))

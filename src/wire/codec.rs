@@ -20,6 +20,9 @@ pub const FETCH_REFUSED_TAG: i32 = 10_000;
 /// Another tagged field of our own. A follower sets it when its log goes on behind this offset and the fetch fills
 /// damage in it. A leader whose log ends there answers that the logs diverge.
 pub const FETCH_FILLS_TAG: i32 = 10_001;
+/// Set beside that field by a follower that empties its compacted copy if the records do not fit. The leader first makes
+/// sure that its own copy is intact.
+pub const FETCH_EMPTIES_TAG: i32 = 10_004;
 /// A tagged field of our own in a Fetch request: one byte with the lane of the follower's fetcher, unless that is 0.
 pub const FETCH_LANE_TAG: i32 = 10_000;
 /// A tagged field of DescribeAcls, by which a link asks for the ACLs of subjects too. The response repeats it.

@@ -29,6 +29,7 @@ impl Story {
         powered.environment.push(("HIGHWATER_KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", replicas));
         powered.environment.push(("HIGHWATER_KAFKA_TRANSACTION_STATE_LOG_NUM_PARTITIONS", "1"));
         powered.environment.push(("HIGHWATER_KAFKA_HIGHWATER_CANARY_INTERVAL_MS", "0"));
+        powered.environment.push(("HIGHWATER_KAFKA_LOG_CLEANER_BACKOFF_MS", "200"));
         powered.start_all(Under::Shim);
         powered.create_topic("ready", 1);
         powered.cluster.create_topic("t", 1, nodes.min(2).into(), configs);
@@ -234,6 +235,88 @@ fn two_replicas_that_start_with_damage_lose_no_record() {
     });
     story.pair("t");
     story.assert_has(0..10);
+}
+
+/// Stops both replicas of ten records, and cuts their logs. Returns the one with eight records and the one with three.
+fn both_cut(name: &str) -> (Story, u16, u16) {
+    let mut story = Story::new(name, 3, &["min.insync.replicas=2"]);
+    story.write(0..10);
+    let (longer, shorter) = story.pair("t");
+    for (node, kept) in [(shorter, 3), (longer, 8)] {
+        story.0.stop(node);
+        story.0.forget(node);
+        let bytes = fs::read(story.segment(node, "t")).unwrap();
+        let end = batches(&bytes).nth(kept).unwrap().unwrap().position;
+        fs::write(story.segment(node, "t"), &bytes[..end]).unwrap();
+    }
+    story.0.start(longer, Under::Shim);
+    wait_for("the longer log is reported", DEADLINE, || {
+        story.0.partitions("t")?.pop().filter(|(_, isr)| !isr.contains(&i32::from(longer)))
+    });
+    (story, longer, shorter)
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_longest_of_the_cut_logs_leads() {
+    let (mut story, _, shorter) = both_cut("cut-longest");
+    story.0.start(shorter, Under::Shim);
+    story.pair("t");
+    story.assert_has(0..8);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_longest_of_the_cut_logs_follows_if_it_was_away() {
+    let (mut story, longer, shorter) = both_cut("cut-away");
+    story.0.stop(longer);
+    story.0.start(shorter, Under::Shim);
+    story.wait_alone("t", shorter);
+    story.0.start(longer, Under::Shim);
+    story.pair("t");
+    story.write(3..5);
+    story.assert_has(0..5);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_compacted_copy_is_kept_while_its_leader_is_damaged() {
+    let configs = ["min.insync.replicas=1", "cleanup.policy=compact", "segment.ms=100", "min.cleanable.dirty.ratio=0"];
+    let mut story = Story::new("compacted-kept", 3, &configs);
+    let (leader, follower) = story.pair("t");
+    let producer: BaseProducer = story.client().create().unwrap();
+    let put = |key: &str, value: &str| {
+        producer.send(BaseRecord::to("t").key(key).payload(value)).unwrap();
+        producer.flush(DEADLINE).unwrap();
+    };
+    let has =
+        |path: &PathBuf, value: &str| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(value);
+    let paths = [leader, follower].map(|node| story.segment(node, "t"));
+    [("a", "precious"), ("b", "second"), ("c", "replaced"), ("d", "fourth")]
+        .into_iter()
+        .for_each(|(key, value)| put(key, value));
+    wait_for("both copies are compacted", DEADLINE, || {
+        put("c", "newer");
+        paths.iter().all(|path| has(path, "fourth") && !has(path, "replaced")).then_some(())
+    });
+    [follower, leader].into_iter().for_each(|node| story.0.stop(node));
+    story.damage(leader, "t", 0, 3);
+    // With another CRC in its header, the batch is not known to be the leader's.
+    story.0.forget(follower);
+    let mut bytes = fs::read(&paths[1]).unwrap();
+    let position = batches(&bytes).nth(1).unwrap().unwrap().position;
+    bytes[position + 18] ^= 3;
+    fs::write(&paths[1], bytes).unwrap();
+    story.0.start(leader, Under::Shim);
+    story.0.environment.push(("HIGHWATER_KAFKA_HIGHWATER_SCRUB_INTERVAL_MS", "1000"));
+    story.0.start(follower, Under::Shim);
+    wait_for("the leader knows that no replica can repair it", DEADLINE, || {
+        story.0.log(leader).contains("awaited_brokers=[]").then_some(())
+    });
+    assert!(has(&paths[1], "precious"), "the last good copy of the record is gone");
+
+    story.command(leader, "topic config set t unclean.leader.election.enable=true");
+    story.pair("t");
 }
 
 #[test]

@@ -23,7 +23,7 @@ use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::clock;
 use highwater_platform::threads::lanes;
-use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
+use highwater_wire::codec::{FETCH_EMPTIES_TAG, FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::LeaderCompaction;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
@@ -486,7 +486,11 @@ impl Fetcher {
 
 fn encode(position: &Position, bytes_max: i32) -> FetchPartition {
     // Highwater's own tagged fields, used only between its nodes.
-    let tags = [(position.refused, FETCH_REFUSED_TAG), (position.fills, FETCH_FILLS_TAG)];
+    let tags = [
+        (position.refused, FETCH_REFUSED_TAG),
+        (position.fills, FETCH_FILLS_TAG),
+        (position.empties, FETCH_EMPTIES_TAG),
+    ];
     let tags = tags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, tag)| (tag, Bytes::new()));
     let mut partition = FetchPartition::default()
         .with_current_leader_epoch(position.leader_epoch.0)

@@ -3,8 +3,8 @@
 
 use super::Partition;
 use super::repair::Expendable;
-use super::state::PartitionState;
 use super::state::actions::PendingActions;
+use super::state::{PartitionState, epoch_before};
 use super::suspicion::SuspectRange;
 use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_ids::*;
@@ -39,10 +39,11 @@ impl Partition {
     pub(crate) fn check_next_part(&self, suspect: SuspectRange) -> (u64, Option<SuspectRange>) {
         let Some((start, end)) = self.with_log(|log| (log.log_start(), log.log_end())) else { return (0, None) };
         let Some(ScrubProgress { next, bytes, .. }) = self.check(suspect.cursor(start), end, STEP_BYTES) else {
+            self.state.lock().integrity.end_check(suspect.offsets(), false);
             return (STEP_BYTES, None);
         };
         let rest = suspect.after_step(next, bytes);
-        if rest.is_none() {
+        if rest.is_none() && !self.state.lock().integrity.end_check(suspect.offsets(), true) {
             logging::warn!(
                 partition = ?self, offset = %suspect.from(),
                 "the records from this offset on were checked for damage, and they are intact; if this message \
@@ -136,12 +137,12 @@ impl Partition {
     /// Returns the fork that this log makes if it leads after `epoch`, because it has lost acknowledged records.
     pub(crate) fn fork_of_lost_end(&self, epoch: LeaderEpoch) -> Option<ForkReport> {
         let state = self.state.lock();
-        let log = state.log.as_ref().filter(|_| state.integrity.has_lost_end)?;
-        let (end, last_epoch) = (log.log_end().0, log.latest_epoch().map_or(-1, |(epoch, _)| epoch.0));
+        let log = state.log.as_ref().filter(|log| state.integrity.lacks_end(log))?;
+        let (end, last_epoch) = (log.log_end().0, epoch_before(log, log.log_end()).0);
         Some(ForkReport {
             partition: Some(key_of(self.id)),
             leader_epoch: epoch.0,
-            fork_epoch: epoch.0,
+            fork_epoch: epoch.next().0,
             end,
             last_epoch,
         })

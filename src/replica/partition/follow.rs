@@ -52,6 +52,7 @@ impl Partition {
                 needs_flush: !is_durable && state.flushing.must_sync(log),
                 refused: state.refused,
                 fills: fill_start.is_some(),
+                empties: fill_start.is_some() && state.integrity.empties,
                 compaction: FollowerCompaction { clean_end, deletions_end },
             })
         })

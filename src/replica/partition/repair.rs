@@ -58,7 +58,9 @@ impl Repair<'_> {
     /// If the log holds a later epoch, that epoch is damaged, because no leader ever had it. One of the other replicas
     /// in the ISR or the ELR must then lead, and the records are fetched again from it. If there is no other, the
     /// records stay, and get their former epoch or else the one that leads now.
-    pub(crate) fn prepare_to_lead(self, newest: LeaderEpoch) -> bool {
+    ///
+    /// With `lacks_fork`, the image stores forks and has none in this epoch. A lost end must then be reported first.
+    pub(crate) fn prepare_to_lead(self, newest: LeaderEpoch, lacks_fork: bool) -> bool {
         let Repair { partition, log, integrity, actions, .. } = self;
         if let Some((epoch, from)) = log.latest_epoch().filter(|(epoch, _)| *epoch > newest) {
             let reason = format!("the log has leader epoch {epoch}, but the newest that ever led is {newest}");
@@ -92,7 +94,7 @@ impl Repair<'_> {
         // place. An older image would not justify this, because the controller had not heard of the loss then.
         if log.damage().is_some_and(Damage::is_cut) {
             // A log that opens late may be elected before its loss is known.
-            if !integrity.is_only_copy() {
+            if !integrity.is_only_copy() || (lacks_fork && integrity.lacks_end(log)) {
                 integrity.on_damage(newest, actions);
                 return false;
             }
@@ -221,6 +223,7 @@ impl Repair<'_> {
             // This answers an earlier fetch.
             return Err(AppendError::NotContiguous { given: first.base_offset, end: damage.from }.into());
         }
+        let is_compacted = damage.from < gaps_end.max(self.log.compaction().gaps_end);
         match self.log.patch_damage(batches)? {
             PatchOutcome::RepairedUpTo(_) => {}
             PatchOutcome::AllRepaired(end) => {
@@ -236,8 +239,14 @@ impl Repair<'_> {
                 self.actions.flush = true;
             }
             // A cut would empty a compacted log, which may have the last good copy of other records.
-            PatchOutcome::DoesNotFit(_)
-                if damage.from < gaps_end.max(self.log.compaction().gaps_end) && self.correct_flipped_bit() => {}
+            PatchOutcome::DoesNotFit(_) if is_compacted && self.correct_flipped_bit() => {}
+            PatchOutcome::DoesNotFit(why) if is_compacted && !self.integrity.empties => {
+                logging::warn!(
+                    partition = ?self.partition, why,
+                    "this copy cannot be repaired in place; it is kept until the leader's copy is known to be intact"
+                );
+                self.integrity.empties = true;
+            }
             PatchOutcome::DoesNotFit(why) => {
                 logging::warn!(
                     partition = ?self.partition, why,

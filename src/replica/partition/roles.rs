@@ -33,6 +33,9 @@ impl Partition {
             }
             let Some(has_changed) = state.role.show(view, me) else { return (before, before) };
             state.integrity.show(view, me);
+            if view.leader_epoch != epoch_before {
+                state.integrity.begin_epoch();
+            }
             state.mirror = MirrorRules::of(image, self.id);
             state.show_tier(image, self.id, actions);
             if let Some(tier) = state.tier.as_mut().filter(|_| view.leader_epoch != epoch_before) {
@@ -60,8 +63,10 @@ impl Partition {
     /// Returns false if the log must first begin again at the tiered end, or be repaired by another leader.
     fn prepare_to_lead(&self, state: &mut PartitionState, image: &Image, actions: &mut PendingActions) -> bool {
         let (epoch, is_caught_up) = (state.role.epoch(), self.node.is_caught_up(image));
+        let lacks_fork = image.allows(Feature::Forks) && state.role.unclean_epoch() != Some(epoch);
         !state.tiered().is_some_and(|(tier, copy)| tier.must_restart_to_lead(copy))
-            && (!is_caught_up || state.repair(self, actions, |repair| repair.prepare_to_lead(epoch)).unwrap_or(true))
+            && (!is_caught_up
+                || state.repair(self, actions, |repair| repair.prepare_to_lead(epoch, lacks_fork)).unwrap_or(true))
     }
 
     fn lead(

@@ -32,6 +32,10 @@ impl SuspectRange {
         self.suspected
     }
 
+    pub(crate) fn offsets(&self) -> Range<Offset> {
+        self.suspected..self.through
+    }
+
     /// Returns whether this suspicion must be kept, because nobody would raise it again.
     pub(crate) fn must_not_be_lost(&self) -> bool {
         self.through > self.suspected

@@ -30,7 +30,7 @@ use highwater_platform::{clock, random};
 use highwater_replica::error::LeaderHint;
 use highwater_replica::request::ReadOutcome;
 use highwater_security::identity::Proof;
-use highwater_wire::codec::{FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
+use highwater_wire::codec::{FETCH_EMPTIES_TAG, FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::FollowerCompaction;
 use highwater_wire::dead_letters::REDRIVE_TAG;
 use kafka_protocol::messages::fetch_response::{
@@ -251,6 +251,7 @@ fn update(session: &mut Session, version: i16, request: &FetchRequest) -> Vec<Pa
                 log_start: Offset(asked.log_start_offset),
                 refused: asked.unknown_tagged_fields.contains_key(&FETCH_REFUSED_TAG),
                 fills: asked.unknown_tagged_fields.contains_key(&FETCH_FILLS_TAG),
+                empties: asked.unknown_tagged_fields.contains_key(&FETCH_EMPTIES_TAG),
                 compaction: FollowerCompaction::of(asked),
             };
             session.put(key.clone(), asked.partition, position);

@@ -193,6 +193,7 @@ impl<'a> Reading<'a> {
                 log_start: entry.position.log_start,
                 refused: entry.position.refused,
                 fills: entry.position.fills,
+                empties: entry.position.empties,
                 compaction: entry.position.compaction,
             }),
         };

@@ -38,6 +38,8 @@ pub(crate) struct FetchPosition {
     pub refused: bool,
     /// A follower fills a damaged range of its log from this offset on.
     pub fills: bool,
+    /// The follower empties its compacted copy if the records do not fit.
+    pub empties: bool,
     /// Only followers report it.
     pub compaction: FollowerCompaction,
 }
@@ -229,6 +231,7 @@ pub(super) fn position(offset: i64) -> FetchPosition {
         last_fetched_epoch: LeaderEpoch::NONE,
         refused: false,
         fills: false,
+        empties: false,
         compaction: FollowerCompaction::default(),
         log_start: Offset(-1),
     }

@@ -24,6 +24,18 @@ impl Change<'_> {
             });
         }
         let leader = election.leader;
+        // The last eligible replica has lost the end of its log. The chosen one may still be starting.
+        if election.reason == ElectionReason::Damaged
+            && self.image.allows(Feature::Forks)
+            && old.replicas.contains(&leader)
+        {
+            let next = Decision {
+                unclean: true,
+                ..Decision::new(vec![leader], self.image.is_active(leader).then_some(leader))
+            };
+            self.change_partition(election.partition, election.reason, |_, _, _| Some(next));
+            return Ok(());
+        }
         if !self.image.is_active(leader) || !old.replicas.contains(&leader) {
             return Err(MetadataError::IneligibleLeader(leader));
         }

@@ -11,12 +11,6 @@ impl Change<'_> {
             if let Some(id) = partition_of(&report.partition).filter(|id| self.is_led_in(*id, report.leader_epoch)) {
                 let end = (LeaderEpoch(report.last_epoch), Offset(report.end.max(0)));
                 self.image.history.close(id, LeaderEpoch(report.fork_epoch), end);
-                // Without a leader, the report is from the last eligible replica, which has lost the end of its log.
-                if self.image.partition(id).is_some_and(|partition| partition.leader.is_none()) {
-                    let uploaded_end = self.image.tiers.partitions.get(&id).map_or(Offset::ZERO, |it| it.covered_end());
-                    self.image.note_fork(id, LeaderEpoch(report.leader_epoch), Some(end.1.max(uploaded_end)));
-                    self.image.note_lost_progress(id);
-                }
             }
         }
         self.image.history.marked_damage.extend(change.marked_damage);
@@ -137,8 +131,14 @@ mod tests {
     fn the_lost_end_of_the_last_copy_counts_as_a_loss() {
         let mut w = one_replica(6);
         w.fences(&[1]);
-        let epoch = w.image.partition(World::partition_id()).unwrap().leader_epoch;
-        report(&mut w, epoch.0, epoch.0, (0, 3));
-        assert_eq!(w.image.last_loss(World::partition_id()), Some(epoch));
+        for leader in [None, Some(BrokerId(1))] {
+            if leader.is_some() {
+                w.unfences(1);
+            }
+            let epoch = w.image.partition(World::partition_id()).unwrap().leader_epoch;
+            assert_eq!(w.elects(1, ElectionReason::Damaged), Ok(()));
+            assert_eq!(w.image.last_loss(World::partition_id()), Some(epoch.next()));
+            assert_eq!(w.image.partition(World::partition_id()).unwrap().leader, leader);
+        }
     }
 }

@@ -64,6 +64,7 @@ async fn serve_one(mut stream: TcpStream, leader: Arc<Partition>, calls: Arc<Cal
                     log_start: Offset(partition.log_start_offset),
                     refused: partition.unknown_tagged_fields.contains_key(&highwater_wire::codec::FETCH_REFUSED_TAG),
                     fills: partition.unknown_tagged_fields.contains_key(&highwater_wire::codec::FETCH_FILLS_TAG),
+                    empties: partition.unknown_tagged_fields.contains_key(&highwater_wire::codec::FETCH_EMPTIES_TAG),
                     compaction: FollowerCompaction::of(partition),
                 }),
             });

@@ -62,6 +62,12 @@ impl Partition {
             if let Some(damage) = state.log.as_ref().and_then(PartitionLog::damage) {
                 state.integrity.on_follower_fetch(damage, follower.broker, offset, follower.fills);
             }
+            if follower.empties
+                && let Some(log) = &state.log
+                && !state.integrity.lets_empty(log, follower.broker, actions)
+            {
+                return Err(PartitionError::Storage("this copy is not known to be intact".to_string()));
+            }
             // The read ends before damaged records, because the follower would ack them. An error here does not undo
             // the follower's progress.
             let log = state.hosted_log()?;

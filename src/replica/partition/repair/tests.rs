@@ -155,3 +155,14 @@ fn an_epoch_is_restored_only_if_one_explains_the_damage() {
     let former = |damaged| former_epoch(LeaderEpoch(damaged), LeaderEpoch(3)..LeaderEpoch(6)).map(|epoch| epoch.0);
     assert_eq!([0x44, 0x5a_0004, 0x74, 0x5a_5a04].map(former), [Some(4), Some(4), None, None]);
 }
+
+#[test]
+fn a_last_copy_that_is_elected_before_it_opens_leads_only_after_a_fork() {
+    let one = opened_damaged();
+    one.show(&image(1, &[1], 0, 1, None));
+    let leads = |lacks_fork| {
+        one.partition
+            .update(|state, actions| state.repair(&"t", actions, |it| it.prepare_to_lead(LeaderEpoch(1), lacks_fork)))
+    };
+    assert_eq!([true, false].map(leads), [Some(false), Some(true)]);
+}

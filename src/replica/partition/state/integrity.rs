@@ -27,11 +27,23 @@ pub(crate) struct Integrity {
     awaited: Option<Vec<BrokerId>>,
     /// The followers whose fetches have shown that they lack the damaged records too.
     lacking: Vec<BrokerId>,
-    /// This start has found that the log may lack acknowledged records, and no report has had a response since.
+    /// This start has found that the log may lack acknowledged records. Valid while its cut is noted.
     pub has_lost_end: bool,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
     holds_ready: Option<ReadyHold>,
     last_checked_at: Option<Instant>,
+    /// The records of this epoch's leader do not fit, so this compacted copy is emptied if the leader sends them again.
+    pub empties: bool,
+    whole_check: WholeCheck,
+}
+
+/// A leader's check of its whole log, in this epoch.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum WholeCheck {
+    #[default]
+    NotBegun,
+    RunsTo(Offset),
+    Passed,
 }
 
 impl Integrity {
@@ -64,7 +76,42 @@ impl Integrity {
     }
 
     pub(crate) fn release_ready(&mut self) {
-        (self.holds_ready, self.has_lost_end) = (None, false);
+        self.holds_ready = None;
+    }
+
+    /// Whether the log may lack acknowledged records at its end, and has not given them up yet.
+    pub(crate) fn lacks_end(&self, log: &PartitionLog) -> bool {
+        self.has_lost_end && log.damage().is_some_and(Damage::is_cut)
+    }
+
+    /// Returns whether `follower` may empty its copy. If this one is the last other, it must be checked first.
+    pub(crate) fn lets_empty(&mut self, log: &PartitionLog, follower: BrokerId, actions: &mut PendingActions) -> bool {
+        if log.damage().is_some() {
+            // That follower cannot lead, so waiting for it would stop a coordinator for ever.
+            if !self.lacking.contains(&follower) {
+                self.lacking.push(follower);
+            }
+            return false;
+        }
+        if self.is_only_copy() && self.whole_check == WholeCheck::NotBegun {
+            self.whole_check = WholeCheck::RunsTo(log.log_end());
+            actions.suspect = Some(Offset::ZERO..log.log_end());
+        }
+        !self.is_only_copy() || self.whole_check == WholeCheck::Passed
+    }
+
+    /// Notes the end of a check. Returns true if it was that of the whole log.
+    pub(crate) fn end_check(&mut self, offsets: Range<Offset>, has_passed: bool) -> bool {
+        let is_whole =
+            matches!(self.whole_check, WholeCheck::RunsTo(end) if offsets.start <= Offset::ZERO && offsets.end >= end);
+        if is_whole {
+            self.whole_check = if has_passed { WholeCheck::Passed } else { WholeCheck::NotBegun };
+        }
+        is_whole
+    }
+
+    pub(crate) fn begin_epoch(&mut self) {
+        (self.empties, self.whole_check) = (false, WholeCheck::NotBegun);
     }
 
     /// Decides the next step for noted damage.
@@ -81,6 +128,7 @@ impl Integrity {
         epoch: LeaderEpoch,
     ) -> Option<Option<DamageReport>> {
         let is_due = self.step(epoch) == Step::Report;
+        self.has_lost_end &= damage.is_some();
         // Readiness need not wait for a copy that nobody relies on.
         if damage.is_none() || (!is_due && epoch != LeaderEpoch::NONE) {
             self.release_ready();
