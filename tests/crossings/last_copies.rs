@@ -4,6 +4,8 @@ use super::way_back::{bucket, lose_majority, produce_old, recover, until_ok};
 use crate::support::leaders::wait_in_sync;
 use crate::support::{Cluster, wait_for};
 use crate::tier::support::*;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -66,7 +68,13 @@ fn begin_work(cluster: &Cluster, configs: &[&str]) {
 
 fn assert_groups_follow_a_purge(cluster: &Cluster) {
     until_ok(cluster, 1, "topic purge t --partition 0 --before-offset 20 --yes");
-    assert_eq!(consume(cluster, "t --group g"), Vec::from_iter(20..30));
+    let mut client = ClientConfig::new();
+    client.set("bootstrap.servers", cluster.bootstrap()).set("group.id", "g");
+    let consumer: BaseConsumer = client.create().unwrap();
+    let mut asked = TopicPartitionList::new();
+    asked.add_partition("t", 0);
+    let committed = consumer.committed_offsets(asked, DEADLINE).unwrap();
+    assert_eq!(committed.elements()[0].offset(), Offset::Offset(20));
     assert_eq!(until_ok(cluster, 1, "consume t --share s --max 1").trim().parse(), Ok(20));
 }
 
