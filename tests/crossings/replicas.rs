@@ -292,7 +292,7 @@ fn a_compacted_copy_is_kept_while_its_leader_is_damaged() {
     let has =
         |path: &PathBuf, value: &str| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(value);
     let paths = [leader, follower].map(|node| story.segment(node, "t"));
-    [("a", "precious"), ("b", "second"), ("c", "replaced"), ("d", "fourth")]
+    [("a-key-that-leaves-space-for-a-blank", "precious"), ("b", "second"), ("c", "replaced"), ("d", "fourth")]
         .into_iter()
         .for_each(|(key, value)| put(key, value));
     wait_for("both copies are compacted", DEADLINE, || {
