@@ -51,7 +51,7 @@ impl Offsets {
                         "a consumer commits an offset that the log has lost, and may skip new records; restart it"
                     );
                 }
-                held.or_else(|| self.lagging_epoch(&key.topic, commit, present, image)).unwrap_or(present.epoch)
+                held.or_else(|| self.lagging_epoch(&key.topic, commit, present, sender, image)).unwrap_or(present.epoch)
             });
             commit.stamp = Stamp { topic: is_stored.then_some(topic), epoch };
         }
@@ -73,7 +73,7 @@ impl Offsets {
         let given = Some(LeaderEpoch(commit.leader_epoch)).filter(|epoch| epoch.0 >= 0);
         let Some(before) = self.current(image, topic, present.partition.partition) else {
             // Some clients always send epoch 0, and their new groups must not go back to an old fork.
-            let is_real = |given: &LeaderEpoch| sender.has_lost_progress || (sender.is_member && given.0 > 0);
+            let is_real = |given: &LeaderEpoch| sender.has_lost_progress || given.0 > 0;
             return given.filter(|given| is_real(given) && is_gone(*given, commit.offset));
         };
         let is_repeated = (commit.offset, commit.leader_epoch) == (before.offset, before.leader_epoch);
@@ -92,18 +92,25 @@ impl Offsets {
                 // An idle consumer that assigns its own partitions repeats its last commit.
                 let is_consumer = sender.is_member || is_repeated;
                 Some(before.fetched_epoch)
-                    .filter(|epoch| is_consumer && commit.offset >= reached && is_gone(*epoch, reached))
+                    .filter(|epoch| is_consumer && commit.offset >= reached && is_gone(*epoch, commit.offset))
             }
         }
     }
 
     /// Returns the epoch of a consumer that has not reached a fork. Its buffer may still have lost records.
-    fn lagging_epoch(&self, topic: &str, commit: &Committed, present: Position, image: &Image) -> Option<LeaderEpoch> {
-        let fork = image.forks(present.partition).pop().filter(|_| commit.leader_epoch >= 0)?;
-        let epoch = self
-            .current(image, topic, present.partition.partition)?
-            .fetched_epoch
-            .max(LeaderEpoch(commit.leader_epoch));
+    fn lagging_epoch(
+        &self,
+        topic: &str,
+        commit: &Committed,
+        present: Position,
+        sender: CommitSender,
+        image: &Image,
+    ) -> Option<LeaderEpoch> {
+        let fork = image.forks(present.partition).pop()?;
+        let before = self
+            .current(image, topic, present.partition.partition)
+            .filter(|before| commit.leader_epoch >= 0 || (sender.is_member && commit.offset >= before.offset))?;
+        let epoch = before.fetched_epoch.max(LeaderEpoch(commit.leader_epoch));
         (epoch < fork.epoch && image.continuity(Position { epoch, ..present }) == Continuity::Same).then_some(epoch)
     }
 
@@ -187,6 +194,20 @@ mod tests {
         assert_eq!(group.commit(100, -1, false), 50);
         let first = |epoch| Forked { offsets: Offsets::default(), ..Forked::after(0) }.commit(100, epoch, true);
         assert_eq!([1, 0, NEW_EPOCH].map(first), [50, 100, 100]);
+    }
+
+    #[test]
+    fn a_member_without_epochs_is_held_when_it_passes_the_fork_unless_it_went_back() {
+        assert_eq!(Forked::after(50).commit(75, -1, true), 50);
+        let mut group = Forked::after(40);
+        assert_eq!([45, 55, 100].map(|offset| group.commit(offset, -1, true)), [45, 50, 50]);
+        assert_eq!([50, 60].map(|offset| group.commit(offset, -1, true)), [50, 60]);
+    }
+
+    #[test]
+    fn a_first_commit_with_a_lost_epoch_is_held_without_a_member_too() {
+        let first = |epoch| Forked { offsets: Offsets::default(), ..Forked::after(0) }.commit(100, epoch, false);
+        assert_eq!([1, -1, NEW_EPOCH].map(first), [50, 100, 100]);
     }
 
     #[test]
