@@ -1,6 +1,7 @@
 //! Gathers the facts that only this node knows.
 
 use super::stalls::StallWatch;
+use crate::facts::TIER_OUTAGE;
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::{AdminParts, LocalShares, LocalTransactions};
@@ -25,6 +26,7 @@ use highwater_replica::local_partitions::LocalPartitions;
 use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::health::HealthFactsSource;
 use highwater_telemetry::traffic::totals;
+use highwater_text::words::first_listed;
 use prost::Message;
 use std::cmp::Reverse;
 use std::path::Path;
@@ -97,8 +99,9 @@ impl LocalNode {
         });
         let (hanging_count, hanging) = self.hanging(thorough).await;
         let facts = reading.await.ok()?;
+        let failure = self.tier.failure().filter(|_| !facts.tier_problem.starts_with(TIER_OUTAGE));
         let (tier_problem, has_tier_damage) =
-            (self.tier.failure().unwrap_or_else(|| facts.tier_problem.clone()), self.tier.has_recent_damage());
+            (failure.unwrap_or_else(|| facts.tier_problem.clone()), self.tier.has_recent_damage());
         Some(NodeFacts { hanging_count, hanging, tier_problem, has_tier_damage, now_ms: clock::wall_ms(), ..facts })
     }
 
@@ -128,6 +131,11 @@ impl LocalNode {
             .iter()
             .filter_map(|one| one.tier_failure().map(|why| format!("{}-{}: {why}", one.topic, one.id.partition)))
             .min();
+        let (unserved, reasons): (Vec<String>, Vec<String>) = partitions
+            .iter()
+            .filter_map(|one| one.tier_outage().map(|why| (format!("{}-{}", one.topic, one.id.partition), why)))
+            .unzip();
+        let outage = reasons.first().map(|why| format!("{TIER_OUTAGE} {}: {why}", first_listed(unserved, 5)));
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
         let mut held: Vec<_> = queues
@@ -155,7 +163,7 @@ impl LocalNode {
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
             replicas_without_head: without_head.take(100).collect(),
-            tier_problem: failing_upload.unwrap_or_default(),
+            tier_problem: outage.or(failing_upload).unwrap_or_default(),
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),
             recent_crashes: u32::try_from(count_recent(&canary.crashes_ms, clock::wall_ms())).unwrap_or(u32::MAX),

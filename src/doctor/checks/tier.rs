@@ -1,15 +1,24 @@
 //! Checks that every node can use the bucket of tiered storage, and that replicas are whole without it.
 
-use crate::facts::Facts;
+use crate::facts::{Facts, TIER_OUTAGE};
 use highwater_proto::admin::Finding;
-use highwater_proto::admin::Severity::Warning;
+use highwater_proto::admin::Severity::{Critical, Warning};
 use highwater_text::words::{first_listed, named};
 
 const NAMED_MAX: usize = 5;
 
 pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let blocked: Vec<_> = facts.of_nodes().filter(|node| !node.tier_problem.is_empty()).collect();
+    let failing = facts.of_nodes().filter(|node| !node.tier_problem.is_empty());
+    let (outages, blocked): (Vec<_>, Vec<_>) = failing.partition(|node| node.tier_problem.starts_with(TIER_OUTAGE));
+    for node in outages {
+        findings.push(
+            Finding::new(Critical, format!("On node {}, {}.", node.node, node.tier_problem))
+                .because("Clients can neither write nor read these partitions.")
+                .mend("Bring the store back, or repair the bucket. The elected replicas then lead by themselves.")
+                .run("highwater tier status"),
+        );
+    }
     let controller = facts.report.as_ref().map(|report| report.leader.node.0);
     if let Some(first) = blocked.iter().find(|node| Some(node.node) == controller).or(blocked.first()) {
         let nodes = named("node", &Vec::from_iter(blocked.iter().map(|node| node.node)));

@@ -98,6 +98,14 @@ impl Partition {
         self.with_tier(|tier, copy| tier.status(copy).problem.filter(|_| copy.role.is_leader()))?
     }
 
+    /// Returns the error of tiered storage that keeps this elected replica from leading.
+    pub fn tier_outage(&self) -> Option<String> {
+        self.with_tier(|tier, copy| {
+            let waits = !copy.role.is_leader() && copy.role.hint().leader == Some(self.node.broker);
+            tier.problem.as_ref().filter(|_| waits).cloned()
+        })?
+    }
+
     /// Whether this replica has found that the bucket lacks some of its records.
     pub fn has_last_copy(&self) -> bool {
         self.state.lock().tier.as_deref().and_then(TierState::unconfirmed_at).is_some()
