@@ -130,7 +130,8 @@ fn refusal(outlook: &TakeBucketResponse) -> String {
             "the bucket is ahead of this cluster's data directories, and a claim would delete its newer records and \
              checkpoints"
                 .to_string(),
-            "Stop this cluster, and run `highwater cluster restore` in a new one",
+            "Stop this cluster, and run `highwater cluster restore` in a new one, which loses the records that \
+             only these disks have",
         )
     } else if outlook.missing.is_empty() {
         return String::new();

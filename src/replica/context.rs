@@ -113,12 +113,20 @@ impl ReplicaContext {
     /// Returns whether an empty follower may leave records to the bucket although its leader has them. A probe that is
     /// still under way does not forbid that, or every new node would copy whole logs.
     pub(crate) fn may_skip_to_tiered_end(&self) -> bool {
-        use highwater_tier::bucket::BucketError::{Foreign, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData};
+        use highwater_tier::bucket::BucketError::{
+            Foreign, LeftByRecovery, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData,
+        };
         let checked = self.config.bucket.as_ref().map(|bucket| bucket.check_writable(&self.image.load()));
         checked.is_some_and(|checked| {
             !matches!(
                 checked,
-                Err(Lost(_) | StaleData | Foreign(_) | OtherStore(_) | OlderCopy { .. } | NoNewCheckpoint(_))
+                Err(Lost(_)
+                    | StaleData
+                    | LeftByRecovery
+                    | Foreign(_)
+                    | OtherStore(_)
+                    | OlderCopy { .. }
+                    | NoNewCheckpoint(_))
             )
         })
     }

@@ -38,6 +38,11 @@ pub enum BucketError {
     )]
     StaleData,
     #[error(
+        "this recovered cluster has not taken its bucket back, so its new records are only on the disks; run \
+         `highwater tier claim`, which first checks whether the bucket has anything newer"
+    )]
+    LeftByRecovery,
+    #[error(
         "the bucket belongs to cluster {0}; rebuild that cluster here with `highwater cluster restore`, or give this \
          cluster a prefix of its own in highwater.tier.url"
     )]
@@ -82,7 +87,11 @@ impl BucketError {
 
     /// Returns the error of a cluster that has lost its bucket to `owner`.
     pub fn lost(image: &Image, owner: ClusterId) -> BucketError {
-        if owner == image.cluster_id { BucketError::StaleData } else { BucketError::Lost(owner) }
+        match image.last_recovery() {
+            _ if owner != image.cluster_id => BucketError::Lost(owner),
+            Some(_) => BucketError::LeftByRecovery,
+            None => BucketError::StaleData,
+        }
     }
 }
 
@@ -273,5 +282,18 @@ impl Bucket {
 impl std::fmt::Debug for Bucket {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Bucket").field(&self.store().url()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovered_cluster_is_told_to_claim_its_bucket() {
+        let mut image = Image::default();
+        assert_eq!(BucketError::lost(&image, image.cluster_id), BucketError::StaleData);
+        image.recover(Default::default(), &Default::default());
+        assert!(BucketError::lost(&image, image.cluster_id).to_string().contains("`highwater tier claim`"));
     }
 }
