@@ -7,7 +7,7 @@ use highwater_budget::{Share, pool};
 use highwater_config::bounded::MemberSessions;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::streams::StreamsDefaults;
-use highwater_config::{consumer, coordinator, share};
+use highwater_config::{consumer, coordinator, share, tier};
 use highwater_ids::BrokerId;
 use highwater_metadata::internal_topic::InternalTopic;
 use std::time::Duration;
@@ -116,6 +116,8 @@ pub(crate) struct Settings {
     pub pools: GroupPools,
     /// `highwater.group.lag.offsets.max` is set, and applies whatever memory the node has.
     pub is_lag_limit_set: bool,
+    /// `highwater.tier.url` is set.
+    pub has_bucket: bool,
     /// Length of one offset's metadata, counted as Kafka does: in UTF-16 units.
     pub metadata_units_max: usize,
     /// How long an offset commit waits for the high watermark.
@@ -153,6 +155,7 @@ impl Settings {
                 queues: pool(Share::Queues).clone(),
             },
             is_lag_limit_set: config.explicit(coordinator::LAG_OFFSETS_MAX).is_some(),
+            has_bucket: !config.text(tier::URL).is_empty(),
             metadata_units_max: config.get(coordinator::OFFSET_METADATA_MAX_BYTES),
             commit_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
             assignment_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),

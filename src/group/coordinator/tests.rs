@@ -5,6 +5,7 @@ mod features;
 mod members;
 mod memory;
 mod offsets;
+mod restore;
 mod share_states;
 mod stage;
 mod transactions;

@@ -13,7 +13,16 @@ use std::sync::Arc;
 
 impl Coordinator {
     /// Commits all of the offsets or none. Resolves once they are replicated and visible.
-    pub async fn commit_offsets(&self, mut commit: OffsetCommit) -> Result<(), GroupError> {
+    pub async fn commit_offsets(&self, commit: OffsetCommit) -> Result<(), GroupError> {
+        self.commit_offsets_with(commit, false).await
+    }
+
+    /// With `is_restore`, the group may have members. They wait in OffsetFetch for these offsets.
+    pub(super) async fn commit_offsets_with(
+        &self,
+        mut commit: OffsetCommit,
+        is_restore: bool,
+    ) -> Result<(), GroupError> {
         self.mark_as_own(&mut commit);
         self.check_group_id_length(&commit.group)?;
         let partition = self.runtime.partition_of(&commit.group)?;
@@ -25,7 +34,8 @@ impl Coordinator {
             let partitions = records.iter().map(|record| (&*record.key.topic, record.key.partition));
             let machine = &mut state.machine;
             let mut allowed = machine.check_offset_commit(&commit.member, instance, generation, knows, partitions, now);
-            if bugs::is(Bug::ZombieCommits) {
+            let has_members = matches!(allowed, Err(GroupError::UnknownMember | GroupError::RebalanceInProgress));
+            if (is_restore && has_members && !machine.is_share()) || bugs::is(Bug::ZombieCommits) {
                 allowed = Ok(());
             }
             (

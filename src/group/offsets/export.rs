@@ -57,7 +57,7 @@ impl Coordinator {
         Ok((page.into_iter().map(pack).collect(), false))
     }
 
-    /// Commits restored offsets, as an operator's reset does. They get no leader epoch, because they may have been capped.
+    /// Commits restored offsets, also if members wait. They get no leader epoch, because they may have been capped.
     pub async fn restore_offsets(&self, offsets: TopicOffsets) -> Result<(), GroupError> {
         let TopicOffsets { group, topic, partitions } = offsets;
         if partitions.iter().any(|one| one.metadata == SHARE_START) {
@@ -77,6 +77,7 @@ impl Coordinator {
             let committed = Committed { offset, leader_epoch: -1, metadata, commit_ms, ..Committed::default() };
             commit.offsets.push(OffsetWrite { topic: topic.clone(), partition, committed });
         }
-        self.commit_offsets(commit).await
+        let is_restoring = self.runtime.image().tiers.bucket.is_restoring();
+        self.commit_offsets_with(commit, is_restoring).await
     }
 }

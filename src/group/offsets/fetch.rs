@@ -116,6 +116,11 @@ impl Coordinator {
         let (offsets, image) = (state.as_ref().map(|state| &state.offsets), self.runtime.image());
         let has_others = !matches!(wanted, Some([(_, partitions)]) if partitions.len() == 1);
         let fetch = |topic: &str, partition: i32| {
+            if self.awaits_restore(&image, topic)
+                && offsets.is_none_or(|offsets| offsets.current(&image, topic, partition).is_none())
+            {
+                return Err(GroupError::UnstableOffset);
+            }
             let Some(offsets) = offsets else { return Ok(None) };
             let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, partition));
             let stored = offsets.get_current(&image, topic, partition);
@@ -164,6 +169,14 @@ impl Coordinator {
             }
         }
         Ok(fetched)
+    }
+
+    /// Tells whether a restore may still bring offsets for this topic. A consumer asks only once, and would otherwise
+    /// begin where `auto.offset.reset` says.
+    fn awaits_restore(&self, image: &Image, topic: &str) -> bool {
+        let bucket = &image.tiers.bucket;
+        let may_begin = self.runtime.settings.has_bucket && bucket.ownership.is_new();
+        bucket.is_restoring() || (may_begin && !image.topic_ids.contains_key(topic))
     }
 }
 

@@ -32,6 +32,10 @@ impl Coordinator {
         group: &str,
         wanted: &[(TopicPartition, LeaderEpoch)],
     ) -> Result<Vec<Result<PartitionState, GroupError>>, GroupError> {
+        // The restore may still bring the group's start offsets.
+        if self.runtime.image().tiers.bucket.is_restoring() {
+            return Err(GroupError::Loading);
+        }
         self.change_states(group, |partition, states, changes| {
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(partition));
             let has_lost_progress = self.runtime.has_lost_progress(partition, group);
@@ -106,8 +110,13 @@ impl Coordinator {
     ) -> Result<(), GroupError> {
         let (partition, handle) = self.share_group_or_new(group).await?;
         let append = |state: &mut GroupState| -> Result<Replicated, GroupError> {
-            check_empty(state)?;
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(&partition));
+            // No leader gets a state during a restore, so the members only wait.
+            if image.tiers.bucket.is_restoring() {
+                check_share_group(state)?;
+            } else {
+                check_empty(state)?;
+            }
             let mut changes = StateChanges::new();
             for (id, start) in starts {
                 partition_count(&image, id)?;

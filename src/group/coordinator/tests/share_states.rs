@@ -8,6 +8,7 @@ use crate::share::requests::{Heartbeat, StateWrite};
 use crate::share::states::PartitionState;
 use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::mirrors::{MirrorState, MirrorTopic};
 use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_metadata::share_state::patch::Patch;
@@ -246,4 +247,16 @@ async fn a_reset_in_a_mirror_topic_outlasts_a_raised_floor_but_no_reversal() {
         let copy = world.groups.store_mirrored_starts("reset", vec![(id(0), Offset(8))], since_ms, false);
         assert_eq!(copy.await, Ok(is_copied));
     }
+}
+
+#[tokio::test]
+async fn a_worker_that_joins_before_a_restore_begins_at_the_restored_offset() {
+    let (lost, new) = (World::new().await, World::with_member().await);
+    lost.reset(4).await.unwrap();
+    let (mut page, _) = lost.groups.export_offsets(0, LeaderEpoch(0), None).unwrap();
+    new.stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Restoring);
+    assert_eq!(new.read(0, 0).await.err(), Some(Loading));
+    new.groups.restore_offsets(page.remove(0)).await.unwrap();
+    new.stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Owned);
+    assert_eq!(new.read(0, 0).await.unwrap().start, Offset(4));
 }

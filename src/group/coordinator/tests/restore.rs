@@ -1,0 +1,34 @@
+//! Tests consumers that connect before a restore is complete.
+
+use super::stage::*;
+use crate::error::GroupError::{Loading, UnstableOffset};
+use crate::settings::Settings;
+use highwater_metadata::image::bucket::Ownership;
+use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
+
+fn saved(offset: i64) -> TopicOffsets {
+    let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }];
+    TopicOffsets { group: "g".into(), topic: "t".into(), partitions: partitions.into() }
+}
+
+#[tokio::test]
+async fn a_member_waits_for_its_restored_offset() {
+    let stage = Stage::new().await;
+    stage.join("c", "").await.unwrap();
+    stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Restoring);
+    assert_eq!([stage.fetched(true), stage.fetched(false)], [Err(UnstableOffset), Err(Loading)]);
+    stage.groups.restore_offsets(saved(10)).await.unwrap();
+    stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Owned);
+    assert!(stage.groups.restore_offsets(saved(20)).await.is_err(), "the restore is complete");
+    assert_eq!(stage.fetched(true), Ok(Some(10)));
+}
+
+#[tokio::test]
+async fn before_a_restore_only_the_offsets_of_missing_topics_wait() {
+    let stage = Stage::with(Settings { has_bucket: true, ..Settings::for_tests() }).await;
+    assert_eq!(stage.fetched(true), Ok(None));
+    stage.cluster.name_topic("t", None);
+    assert_eq!(stage.fetched(true), Err(UnstableOffset));
+    stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Owned);
+    assert_eq!(stage.fetched(true), Ok(None));
+}
