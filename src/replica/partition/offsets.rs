@@ -121,8 +121,15 @@ impl Partition {
     ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
         let guard = self.state.lock();
         let (log, _) = guard.leading(current_leader_epoch)?;
-        let of_source = guard.mirror.as_ref().and_then(|rules| rules.end_of_source_epoch(log, epoch));
-        Ok(of_source.map(|end| (epoch, end)).or_else(|| {
+        let below_floor = guard.mirror.as_ref().and_then(|rules| {
+            let end = rules.end_of_source_epoch(log, epoch)?;
+            let Some(common_end) = rules.common_end_after(log, epoch) else { return Some(end) };
+            // The common end is 0 in a partition that is copied again in full. Its fork has the true one.
+            let forks = self.node.image.load().forks(self.id);
+            let later = forks.into_iter().filter(|fork| fork.epoch > epoch).filter_map(|fork| fork.offset);
+            Some(later.chain((common_end > Offset::ZERO).then_some(common_end)).min().unwrap_or(common_end))
+        });
+        Ok(below_floor.map(|end| (epoch, end)).or_else(|| {
             let ((found, offset), image) = (log.end_of_epoch(epoch)?, self.node.image.load());
             // The log knows no epochs below its local start, but the image knows the forks there.
             let is_in_bucket = guard.tier.is_some() && offset <= log.log_start() && image.allows(Feature::Forks);

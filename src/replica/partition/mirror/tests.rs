@@ -143,3 +143,21 @@ async fn a_former_source_cuts_its_own_tail_only_with_consent() {
     let own_epoch = one.partition.end_of_epoch(LeaderEpoch::NONE, LeaderEpoch(0)).unwrap();
     assert_eq!(own_epoch, Some((LeaderEpoch(0), Offset(1))), "a consumer of the lost records is told");
 }
+
+#[tokio::test]
+async fn a_consumer_of_an_epoch_that_was_cut_whole_goes_back() {
+    let [one, ..] = replicas(&image(1, &[1], 0, 0, None));
+    one.partition.append(&batch(&["common"]), 1).unwrap();
+    one.show(&image(1, &[1], 1, 1, None));
+    one.partition.append(&batch(&["tail"]), 1).unwrap();
+    let floor = FLOOR + EPOCH_DISTANCE;
+    let reversal = Some(Reversal { common_end: Offset(1), epoch: LeaderEpoch(floor), cuts_tail: true });
+    let mut next = mirror_image(1, &[1], floor, MirrorPartition { reversal, ..MirrorPartition::default() });
+    next.topics = image(1, &[1], floor, floor, Some(floor)).topics;
+    Arc::make_mut(next.mirrors.topics.get_mut(&id().topic).unwrap()).epoch_floor = LeaderEpoch(floor);
+    one.show(&next);
+    (1..4).for_each(|offset| copy(&one, offset));
+    let end_of = |epoch| one.partition.end_of_epoch(LeaderEpoch::NONE, LeaderEpoch(epoch)).unwrap().unwrap().1.0;
+    assert_eq!([0, 1].map(end_of), [1, 1]);
+    assert_eq!([FLOOR - 3, FLOOR, floor - 1].map(end_of), [i64::MAX; 3], "the source's consumers stay");
+}

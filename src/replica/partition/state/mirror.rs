@@ -4,7 +4,7 @@ use crate::error::MirrorRefusal;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{MirrorState, Reversal};
+use highwater_metadata::image::mirrors::{EPOCH_DISTANCE, MirrorState, Reversal};
 use highwater_records::validate::ValidBatches;
 
 /// The image's facts about a mirror partition. All but `is_in_cutover` change only with the leader epoch.
@@ -71,6 +71,16 @@ impl MirrorRules {
         let is_own = || log.end_of_epoch(epoch).is_some_and(|(_, end)| log.epoch_at(Offset(end.0 - 1)) == Some(epoch));
         let is_of_source = epoch.0 >= 0 && epoch < self.epoch_floor && !is_own();
         is_of_source.then(|| self.mirrored_end(log).unwrap_or(Offset(i64::MAX)))
+    }
+
+    /// Returns the common end of a finished reversal, if `epoch` is from before the other cluster took over.
+    ///
+    /// The log cannot tell, because a cut may take all records of an epoch. But the source's epochs lie about one
+    /// distance below the reversal's, and this cluster's earlier ones at least half a distance below those.
+    pub(crate) fn common_end_after(&self, log: &PartitionLog, epoch: LeaderEpoch) -> Option<Offset> {
+        let reversal = self.reversal.filter(|_| self.uncopied_tail(log).is_none())?;
+        let source_epoch = reversal.epoch.min(self.epoch_floor).0 - EPOCH_DISTANCE;
+        (epoch.0 <= source_epoch - EPOCH_DISTANCE / 2).then_some(reversal.common_end)
     }
 
     /// Returns the end of the mirrored records that the log still has. After a fork, its own records begin below the seal.
