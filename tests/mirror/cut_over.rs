@@ -7,9 +7,11 @@ use crate::share::member::{ACCEPT, Member, deliveries};
 use crate::share::queue::Queue;
 use crate::support::process::Process;
 use crate::support::{Cluster, HIGHWATER, wait_for};
+use rdkafka::consumer::Consumer;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::Command;
+use std::time::Duration;
 
 /// Returns a source whose topic `jobs` has three records, and a cluster that has copied them by the link `old`.
 fn linked(name: &str, settings: &[&str]) -> (Cluster, Cluster) {
@@ -112,4 +114,22 @@ fn a_share_group_forgets_the_records_that_it_has_finished_behind_a_cut() {
     reverse().assert_ok("reverse");
     wait_status(&former, "back", "the records are copied", |status| copied(status, "jobs") == 6);
     assert_eq!(Member::join(&queue, "next").take_all(6), deliveries(0..6, 1));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_cut_waits_for_a_member_that_has_committed_none_of_the_tail() {
+    let (former, other) = linked("link-lagging-cut", &[]);
+    mirror(&other, &["failover", "old", "--yes"]).assert_ok("failover");
+    write(&former, "jobs", 101..=103);
+    let member = consumer(&former.bootstrap(), "lagging");
+    member.subscribe(&["jobs"]).expect("subscribed");
+    wait_for("the first record arrives", DEADLINE, || member.poll(Duration::from_millis(100))?.ok().map(drop));
+
+    let reverse = || mirror(&former, &["reverse", "back", "--source", &other.bootstrap(), "--cut-tail"]);
+    let refused = reverse();
+    assert_refused(&refused, "group lagging: It has members here");
+    assert!(!refused.stdout().contains("are deleted"));
+    drop(member);
+    wait_for("the tail is cut", DEADLINE, || reverse().ok().then_some(()));
 }

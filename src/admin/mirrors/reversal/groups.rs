@@ -54,6 +54,10 @@ impl Reversal<'_> {
             for row in group.partitions.iter().filter(|row| topics.contains(&row.topic)) {
                 let (topic, index) = (&row.topic, row.partition);
                 let (partition, count) = ((topic.clone(), index), row.queue.as_ref().map_or(0, |it| it.archiving));
+                // A consumer fetches ahead of its commits. It would seek forward to the cut, and drop its buffer.
+                if !group.members.is_empty() && row.queue.is_none() && losses.parted_at.contains_key(&partition) {
+                    report_members(name, report);
+                }
                 // Neither the link nor the cut may replace a state with such records.
                 if count > 0 && (is_selected || losses.parted_at.contains_key(&partition)) {
                     let problem =
@@ -146,9 +150,7 @@ pub(crate) async fn date_after_groups(
 impl Overrun {
     pub(super) fn report_obstacles(&self, report: &mut Report) {
         if self.has_members {
-            let problem = "It has members here, and has read records that the other cluster never got.";
-            let remedy = "Stop its consumers, and wait for their sessions to end. Its offsets must be moved back.";
-            report.add(Severity::Error, "group", &self.group, problem, remedy);
+            report_members(&self.group, report);
         }
         if self.has_letters_without_copies {
             let problem = "Its dead letters have no copies, so after the cut some may name other records.";
@@ -156,6 +158,12 @@ impl Overrun {
             report.add(Severity::Warning, "group", &self.group, problem, remedy);
         }
     }
+}
+
+fn report_members(group: &str, report: &mut Report) {
+    let problem = "It has members here, which may have fetched records that the other cluster never got.";
+    let remedy = "Stop its consumers, and wait for their sessions to end. They would skip records at the cut.";
+    report.add(Severity::Error, "group", group, problem, remedy);
 }
 
 fn is_cut(image: &Image, topic: &str, index: i32) -> bool {

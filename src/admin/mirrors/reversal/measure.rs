@@ -15,7 +15,7 @@ impl Reversal<'_> {
             let (count, offsets) = describe(&losses.tails, topic);
             let problem = format!("The other cluster never got the last {count} offsets: {offsets}.");
             let (severity, remedy) = match self.cuts_tail {
-                true => (Severity::Warning, "They are deleted."),
+                true => (Severity::Warning, "--cut-tail allows their deletion."),
                 false => {
                     (Severity::Error, "Stop the producers here, save the records that you need, and add --cut-tail.")
                 }
@@ -27,7 +27,7 @@ impl Reversal<'_> {
             let (count, offsets) = describe(&losses.heads, topic);
             let problem = format!("The other cluster no longer has the first {count} offsets: {offsets}.");
             let (severity, remedy) = match self.cuts_head {
-                true => (Severity::Warning, "They are deleted, because a mirror follows its source's start."),
+                true => (Severity::Warning, "--cut-head allows their deletion."),
                 false => {
                     (Severity::Error, "A mirror deletes them too. Save the records that you need, and add --cut-head.")
                 }
