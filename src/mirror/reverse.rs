@@ -20,6 +20,9 @@ use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NO_COPY: &str = "has a namesake in the other cluster that is no copy of this one";
+const PROMOTED_HERE: &str = "was promoted here last. If production has moved here, send the command to the other \
+    cluster. If it has stayed there, as in a drill, copy the topic again: in this cluster, save its own records, \
+    delete the link and the topic, and create the link again";
 
 #[derive(Clone, Debug, Default)]
 pub struct ReversePlan {
@@ -202,7 +205,7 @@ impl ReversePlan {
             return Err(NO_COPY);
         }
         if image.mirrors.was_promoted_after(ours.id, theirs.id, theirs.origin().source_epoch) {
-            return Err("was promoted here last; send the command to the other cluster");
+            return Err(PROMOTED_HERE);
         }
         check_partitions(ours, theirs)?;
         let mut presumed = BTreeMap::new();

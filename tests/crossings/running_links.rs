@@ -147,3 +147,20 @@ fn a_copied_schedule_repeats_the_deliveries_that_a_replica_of_its_target_has_mis
     west.cluster.start_node(2);
     wait_records(&west, "later", 0);
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn both_sites_name_the_way_back_from_a_drill() {
+    let (east, west) = linked("drill", [1, 1], &format!("{CREATE}; seq 10 | highwater produce t"));
+    wait_records(&west, "t", 10);
+    west.run("highwater mirror failover l --yes; echo drill | highwater produce t");
+    east.run("seq 5 | highwater produce t");
+    for (here, other) in [(&east, &west), (&west, &east)] {
+        let refused = mirror(&here.cluster, &["reverse", "l", "--source", &other.bootstrap()]);
+        assert_refused(&refused, "create the link again");
+    }
+    west.run("highwater mirror delete l; highwater topic delete t --yes");
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    wait_records(&west, "t", 15);
+    assert_eq!(read(&west.cluster, "t"), read(&east.cluster, "t"));
+}

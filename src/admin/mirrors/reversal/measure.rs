@@ -7,18 +7,23 @@ use highwater_mirror::check::{Report, Severity};
 use highwater_mirror::source::client::Source;
 use tonic::Status;
 
+const TAIL_REMEDY: &str = "Stop the producers here, save the records that you need, and add --cut-tail. But if this \
+    cluster has stayed in production, as in a drill, cut nothing: in the other cluster, save its own records, delete \
+    the link and these topics, and create the link again.";
+
 impl Reversal<'_> {
     /// Adds the losses to the report: as errors where the operator has not consented. Changes nothing.
     pub(crate) async fn measure(&self, source: &Source, report: &mut Report) -> Result<Losses, Status> {
         let losses = retried(|| self.losses()).await?;
+        let image = self.links.image();
         for topic in topics_of(&losses.tails) {
+            let is_mirror = image.topic_ids.get(topic).is_some_and(|id| image.mirrors.is_read_only(*id));
             let (count, offsets) = describe(&losses.tails, topic);
             let problem = format!("The other cluster never got the last {count} offsets: {offsets}.");
             let (severity, remedy) = match self.cuts_tail {
                 true => (Severity::Warning, "--cut-tail allows their deletion."),
-                false => {
-                    (Severity::Error, "Stop the producers here, save the records that you need, and add --cut-tail.")
-                }
+                false if is_mirror => (Severity::Error, "Save the records that you need, and add --cut-tail."),
+                false => (Severity::Error, TAIL_REMEDY),
             };
             report.add(severity, "topic", topic, problem, remedy);
         }
