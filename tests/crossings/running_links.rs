@@ -44,6 +44,7 @@ fn the_undone_configs_of_a_source_do_not_reach_the_last_copy() {
     let configs = copied_configs(&east, &west);
     assert!(configs.contains("retention.ms=-1") && !configs.contains("compact"), "{configs}");
     west.wait_for("highwater mirror reverse l t --cut-tail");
+    east.run("highwater cluster hold release --yes");
     west.wait_for("highwater topic describe t | grep compact");
 }
 
@@ -96,7 +97,7 @@ fn sites_that_mirror_each_other_say_so_and_keep_their_epochs() {
     recover_from_first_node(&west);
     [&east, &west].into_iter().for_each(|site| wait_problem(site, "mirror each other"));
     east.run("highwater topic describe t | grep -w '20000.'");
-    west.wait_for("highwater mirror promote l");
+    assert!(!west.wait_for("highwater mirror promote l").contains("neither takes writes"));
     west.run("seq 5 | highwater produce t");
     wait_records(&east, "t", 15);
 }
@@ -163,4 +164,19 @@ fn both_sites_name_the_way_back_from_a_drill() {
     create_link(&west.cluster, &east.bootstrap(), "l", ".*");
     wait_records(&west, "t", 15);
     assert_eq!(read(&west.cluster, "t"), read(&east.cluster, "t"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_copy_keeps_its_retention_while_the_source_holds_its_deletions() {
+    let (east, west) = linked("held-source", [3, 1], CREATE);
+    east.wait_whole();
+    east.cluster.stop(1);
+    east.wait_for("highwater topic config set t retention.ms=-1");
+    west.wait_for("highwater topic describe t | grep retention.ms=-1");
+    recover_from_first_node(&east);
+    assert!(copied_configs(&east, &west).contains("retention.ms=-1"));
+    assert_refused(&mirror(&west.cluster, &["promote", "l"]), "on hold");
+    east.run("highwater topic config set t retention.ms=-1");
+    assert!(west.wait_for("highwater mirror promote l").contains("on hold at the source"));
 }

@@ -96,7 +96,7 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
     if link.paused {
         return Err(refusal(format!("link '{}' is paused; resume it first", link.name)));
     }
-    let copied = loop {
+    let mut copied = loop {
         match schemas::copy_until(links, link, Round::Full, deadline)
             .and_then(|()| links.copier.copy_metadata(link))
             .await
@@ -106,6 +106,13 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     };
+    let held = Vec::from_iter(copied.held.iter().filter(|topic| names.is_empty() || names.contains(topic)));
+    if !held.is_empty() {
+        copied.left_behind.push(format!(
+            "deletions in {} are on hold at the source, but not here; check the retention before you give up the source",
+            named("topic", &held)
+        ));
+    }
     match copied.problems.iter().find(|(topic, _)| names.is_empty() || names.contains(topic)) {
         Some((topic, problem)) => Err(refusal(format!("topic {topic}: {problem}"))),
         None => Ok(copied.left_behind),

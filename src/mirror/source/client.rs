@@ -4,11 +4,13 @@ use super::connection::{METADATA_VERSIONS, SourceAccess};
 use super::credentials::CredentialsDir;
 use super::error::SourceError;
 use super::metadata::SourceMetadata;
+use bytes::Bytes;
 use highwater_client::connection::{Connection, Pool};
 use highwater_client::messages::metadata_of_topics;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_platform::clock;
+use highwater_replica::hold::HOLD_TAG;
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -60,7 +62,8 @@ impl Source {
 
     /// Describes the named topics, or all that the link's user may see.
     pub async fn metadata(&self, names: Option<&[String]>) -> Result<SourceMetadata, SourceError> {
-        let request = metadata_of_topics(names.unwrap_or_default());
+        let mut request = metadata_of_topics(names.unwrap_or_default());
+        request.unknown_tagged_fields.insert(HOLD_TAG, Bytes::from_static(&[1]));
         let request = if names.is_some() { request } else { request.with_topics(None) };
         let (_, response) = self.call_any(METADATA_VERSIONS, &|_| request.clone()).await?;
         let metadata = SourceMetadata::of(response)?;

@@ -4,6 +4,7 @@ use super::error::SourceError;
 use highwater_ids::*;
 use highwater_metadata::mirror_change::TopicOrigin;
 use highwater_platform::address::host_and_port;
+use highwater_replica::hold::HOLD_TAG;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -27,6 +28,7 @@ pub struct SourceTopic {
     /// Kafka's error code; 0 for none.
     pub error: i16,
     pub is_internal: bool,
+    is_held: bool,
     /// Indexed by partition number.
     pub partitions: Vec<SourcePartition>,
 }
@@ -59,6 +61,11 @@ impl SourceMetadata {
         }
         let cluster_id = response.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         Ok(SourceMetadata { cluster_id, brokers, topics })
+    }
+
+    /// Whether the source has put the deletions in this topic on hold, because its configs may be outdated.
+    pub(crate) fn holds(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|topic| topic.is_held)
     }
 
     /// Returns the leader of a partition, and its epoch.
@@ -111,7 +118,8 @@ impl SourceTopic {
                 .collect(),
         });
         let (id, error, is_internal) = (TopicId(topic.topic_id), topic.error_code, topic.is_internal);
-        Ok(SourceTopic { id, error, is_internal, partitions: partitions.collect() })
+        let is_held = topic.unknown_tagged_fields.contains_key(&HOLD_TAG);
+        Ok(SourceTopic { id, error, is_internal, is_held, partitions: partitions.collect() })
     }
 
     /// Whether this may be the topic that had this id. Topics of a ZooKeeper cluster have none until it is upgraded to

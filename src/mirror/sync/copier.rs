@@ -330,9 +330,9 @@ fn selection(link: &Link) -> Result<Selection, SyncError> {
 
 fn topic_problems(copied: Result<MetadataCopy, SyncError>) -> Vec<String> {
     match copied {
-        Ok(MetadataCopy { problems, left_behind }) => {
+        Ok(MetadataCopy { problems, left_behind, mutual, .. }) => {
             let problems = problems.iter().take(PROBLEMS_MAX).map(|(name, why)| format!("topic {name}: {why}"));
-            problems.chain(left_behind).collect()
+            problems.chain(left_behind).chain(mutual).collect()
         }
         Err(error) => vec![format!("topics: {error}")],
     }

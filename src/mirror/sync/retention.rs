@@ -1,12 +1,14 @@
 //! Holds back the source's configs that would make a copy delete more records.
 //!
 //! A source that has lost records may have lost changes of its configs too, and the copy then has those records alone.
-//! So such configs wait until the source is known to continue every partition. A protected copy never takes them.
+//! So such configs wait until the source is known to continue every partition, and until its own hold on
+//! deletions has ended. A protected copy never takes them.
 
 use super::configs::{self, ConfigPlan};
 use super::context::SyncContext;
 use super::error::SyncError;
 use crate::source::client::Source;
+use crate::source::metadata::SourceMetadata;
 use crate::source::offsets::OffsetQuery;
 use highwater_config::topic::{CLEANUP_POLICY, MIN_COMPACTION_LAG, RETENTION_BYTES, RETENTION_MS};
 use highwater_ids::TopicPartition;
@@ -15,9 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 type ConfigValues = BTreeMap<String, String>;
 
 /// Changes the `plans` of existing copies that must keep their records. Returns a problem for each of those topics.
+/// `metadata` must be older than the plans, because the configs are corrected before a hold ends.
 pub(super) async fn hold_back(
     context: &SyncContext,
     source: &Source,
+    metadata: &SourceMetadata,
     plans: &mut BTreeMap<String, ConfigPlan>,
     defaults: &BTreeMap<&'static str, String>,
 ) -> Result<BTreeMap<String, String>, SyncError> {
@@ -42,6 +46,9 @@ pub(super) async fn hold_back(
     for (name, plan, kept) in stricter {
         let reason = match image.is_protected(name) {
             true => "the topic is protected here; set highwater.protected=false here, or change them at the source",
+            false if metadata.holds(name) => {
+                "its deletions are on hold; correct the configs there, or run `highwater cluster hold release` there"
+            }
             false if doubted.contains(name) => "the source is not known to have all copied records",
             false => continue,
         };
@@ -102,7 +109,7 @@ async fn doubted_topics(
         });
         let is_troubled = image.mirrors.partition(id).is_some_and(|it| it.fault.is_some())
             || image.mirrors.topics.get(&id.topic).is_some_and(|it| it.needs_new_copy);
-        doubted.extend((!is_continued || is_troubled).then_some(name));
+        doubted.extend((!is_continued || is_troubled || metadata.holds(&name)).then_some(name));
     }
     Ok(doubted)
 }

@@ -22,6 +22,10 @@ pub struct MetadataCopy {
     pub problems: TopicProblems,
     /// For people: things that the link does not copy, and that hold up no promotion.
     pub left_behind: Vec<String>,
+    /// For people: says that both clusters mirror each other. A promotion ends that.
+    pub(crate) mutual: Option<String>,
+    /// The copied topics whose deletions are on hold at the source.
+    pub held: Vec<String>,
 }
 
 /// The topic of this cluster that has the name of one at the source.
@@ -96,7 +100,7 @@ pub(crate) async fn copy(
     let names = grown.iter().map(|grown| grown.topic.clone()).collect();
     submit(context, names, Intent::GrowMirrorTopics { topics: grown }, &mut problems).await?;
 
-    problems.extend(retention::hold_back(context, source, &mut plans, &defaults).await?);
+    problems.extend(retention::hold_back(context, source, &metadata, &mut plans, &defaults).await?);
     // A topic may have been promoted without this node's knowledge, and its configs are then the operator's.
     if plans.iter().any(|(name, plan)| !configs::changes(&image, name, plan).is_empty()) {
         context.catch_up().await?;
@@ -127,7 +131,8 @@ pub(crate) async fn copy(
             loops.len() - 1
         )
     });
-    Ok(MetadataCopy { problems, left_behind: left_behind.into_iter().chain(mutual).collect() })
+    let held = described.into_iter().filter(|name| metadata.holds(name)).collect();
+    Ok(MetadataCopy { problems, left_behind: Vec::from_iter(left_behind), mutual, held })
 }
 
 pub(crate) fn intent(name: &str, topic: &SourceTopic, selection: &Selection, plan: ConfigPlan) -> TopicIntent {

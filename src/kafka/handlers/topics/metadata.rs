@@ -11,6 +11,7 @@ use crate::endpoints::{ListenerRef, controller_for_clients};
 use crate::errors::{self, Code};
 use crate::handlers::operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
 use crate::names::{is_valid_topic, text, topic_name};
+use bytes::Bytes;
 use highwater_config::general::AUTO_CREATE_TOPICS;
 use highwater_group::topic::is_internal;
 use highwater_ids::*;
@@ -19,10 +20,12 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::config_layers::ConfigLayers;
+use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::image::topics::{Partition, Topic};
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError, TopicIntent};
 use highwater_metadata::update::Updates;
 use highwater_platform::clock;
+use highwater_replica::hold::HOLD_TAG;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -86,7 +89,13 @@ pub(crate) async fn handle(
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
     };
-    view.build(&requested_topics, &failures)
+    let mut response = view.build(&requested_topics, &failures);
+    if request.unknown_tagged_fields.contains_key(&HOLD_TAG) {
+        for topic in response.topics.iter_mut().filter(|it| image.holds(HoldPart::Topic(TopicId(it.topic_id)))) {
+            topic.unknown_tagged_fields.insert(HOLD_TAG, Bytes::from_static(&[1]));
+        }
+    }
+    response
 }
 
 /// Tells whether a restore may bring the topics. One that a client created would be in its way, and consumers
