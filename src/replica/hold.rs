@@ -6,7 +6,7 @@ use highwater_log::disk::folder_set::member::FolderState;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::HoldPart;
 
-/// A tagged field of our own in Metadata. A link sets it in its request, and the response repeats it in each held topic.
+/// A tagged field of our own in Metadata. A link sets it in its request. The response repeats it in each held topic.
 pub const HOLD_TAG: i32 = 10_022;
 
 /// Returns the configs that the replicas of a topic obey. A held topic has no cleanup policy. Its local retention goes

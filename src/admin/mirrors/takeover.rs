@@ -109,7 +109,7 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
     let held = Vec::from_iter(copied.held.iter().filter(|topic| names.is_empty() || names.contains(topic)));
     if !held.is_empty() {
         copied.left_behind.push(format!(
-            "deletions in {} are on hold at the source, but not here; check the retention before you give up the source",
+            "deletions in {} are on hold at the source, but not here; check the retention here at once",
             named("topic", &held)
         ));
     }

@@ -140,8 +140,8 @@ impl Copier {
         let mut problems: Vec<String> = state.outcome.lock().problems.values().flatten().cloned().collect();
         let mut by_reason: BTreeMap<&str, Vec<&PartitionProgress>> = BTreeMap::new();
         for partition in progress.iter().filter(|partition| partition.link == link) {
-            let later = "records were written at the source after the promotion, and are not copied; stop the producers. \
-                 After a mere drill, delete the link and its topics here instead, and create the link again";
+            let later = "records were written at the source after the promotion, and are not copied; stop the \
+                 producers. After a mere drill, delete the link and its topics here instead, and create the link again";
             let reason = partition.error.as_deref().or((partition.later_writes > 0).then_some(later));
             reason.into_iter().for_each(|reason| by_reason.entry(reason).or_default().push(partition));
         }
