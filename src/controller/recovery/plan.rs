@@ -151,7 +151,9 @@ fn consequences(
     )];
     // A first reversal leaves no trace in an older image, so every plan says this.
     warnings.push(format!(
-        "If another site has taken over since {newest}, keep producers away until you have run `highwater mirror reverse`."
+        "If another site has taken over since {newest}, keep producers away until you have run `highwater mirror \
+         reverse`. If you have run it with --cut-tail since then, the tail may be back, and records may be \
+         missing from the cut on."
     ));
     if !image.schemas.is_empty() {
         warnings.push(
