@@ -6,6 +6,7 @@
 
 mod history;
 mod objects;
+mod readers;
 
 use super::cluster::TierCluster;
 use super::restore::plan::Plan;
@@ -69,6 +70,7 @@ pub(crate) async fn run(
     if request.checkpoint.is_none() {
         summary.warnings.extend(history::warnings(bucket, &source, saved).await);
     }
+    summary.warnings.extend((!cluster.parts.image().allows(Feature::Forks)).then(|| readers::UNMARKED.to_string()));
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
     let is_schedule = schedule::target_in(|name| saved.configs.get(name)).is_some();
@@ -97,6 +99,14 @@ pub(crate) async fn run(
         None if hold.create(bucket, name).await.map_err(refused)? => {}
         None => return Err(refused(format!("another command has just begun to restore topic {name}"))),
     }
+    let mut groups = readers::saved_in(&source, &request.topic);
+    // Further groups may have begun since the chosen checkpoint.
+    let unchosen = RestoreRequest { checkpoint: None, ..request.clone() };
+    if request.checkpoint.is_some()
+        && let Ok((last, _)) = find_topic(bucket, &unchosen, None).await
+    {
+        groups.extend(readers::saved_in(&last, &request.topic));
+    }
     logging::info!(checkpoint = source.number, from = %request.topic, to = %name, "restoring a topic");
     let (copied, unreadable) = tokio::select! {
         biased;
@@ -118,6 +128,7 @@ pub(crate) async fn run(
 
     Hold { is_copied: true, ..hold }.renew(bucket, name).await.map_err(refused)?;
     cluster.parts.current_image().await?;
+    readers::mark(&cluster, hold.target, groups).await?;
     for partitions in restore::partitions(&contents, &cluster.parts.image(), replicas_max).map_err(refused)? {
         claim::submit(&cluster, BucketChange::RestoreTopic(partitions)).await?;
     }

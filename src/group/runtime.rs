@@ -220,7 +220,7 @@ impl GroupRuntime {
         self.open_forks.read().get(&id).map_or(0, |(first, last)| last - first)
     }
 
-    fn is_retained(&self, since_ms: i64) -> bool {
+    pub(crate) fn is_retained(&self, since_ms: i64) -> bool {
         clock::wall_ms().saturating_sub(since_ms) < self.settings.offsets_retention_ms
             || self.image().holds(HoldPart::Cluster)
     }

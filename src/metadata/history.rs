@@ -8,17 +8,20 @@
 //!
 //! The questions are in `image/forks.rs`, and docs/internals/history.md has the rules.
 
-use crate::encoding::CodecError;
+use crate::encoding::{CodecError, digest};
 use crate::share_state::{key_of, partition_of};
-use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_proto::metadata::{EarlierCopy, HistorySection, StoredFork};
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
+use std::collections::BTreeSet;
 
-pub use highwater_proto::metadata::{ForkReport, HistoryChange, ProgressReport};
+pub use highwater_proto::metadata::{ForkReport, FormerReaders, HistoryChange, ProgressReport};
 
 /// The most forks of one partition. Beyond that, neighbours are merged.
 const FORKS_MAX: usize = 16;
+/// The most groups that are listed for one restored topic.
+const FORMER_READERS_MAX: usize = 10_000;
 
 /// The claim to have seen the records below `offset`, as the log had them in `epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,9 +67,25 @@ pub struct History {
     pub lost_progress: OrdMap<String, i64>,
     /// By partition of `__consumer_offsets`: the digest of the damage for which its groups were marked.
     pub marked_damage: OrdMap<i32, u64>,
+    /// By partition 0 of each topic that was restored on its own.
+    pub former_readers: OrdMap<TopicPartition, FormerReaders>,
+}
+
+/// Lists the groups that begin a restored topic at its oldest record. Returns `None` without any.
+pub fn former_readers(topic: TopicId, groups: &BTreeSet<String>, restored_ms: i64) -> Option<FormerReaders> {
+    let listed = groups.iter().filter(|_| groups.len() <= FORMER_READERS_MAX);
+    let digests = BTreeSet::from_iter(listed.map(|group| digest(group.as_str())));
+    let partition = Some(key_of(TopicPartition::new(topic, 0)));
+    (!groups.is_empty()).then(|| FormerReaders { partition, restored_ms, groups: Vec::from_iter(digests) })
 }
 
 impl History {
+    /// Returns the time at which the topic was restored on its own, if the group existed before that.
+    pub fn restored_for(&self, topic: TopicId, group: &str) -> Option<i64> {
+        let FormerReaders { groups, restored_ms, .. } = self.former_readers.get(&TopicPartition::new(topic, 0))?;
+        (groups.is_empty() || groups.binary_search(&digest(group)).is_ok()).then_some(*restored_ms)
+    }
+
     /// Returns the partitions and epochs of the forks that wait for a leader's report.
     pub fn open_forks(&self) -> impl Iterator<Item = (TopicPartition, LeaderEpoch)> + '_ {
         self.open.iter().flat_map(move |id| {
@@ -109,6 +128,7 @@ impl History {
 
     pub(crate) fn forget(&mut self, id: TopicPartition) {
         self.earlier_copies.remove(&id);
+        self.former_readers.remove(&id);
         if self.forks.contains_key(&id) {
             self.forks.remove(&id);
             self.open.remove(&id);
@@ -126,7 +146,9 @@ impl History {
         let lost_progress = self.lost_progress.clone().into_iter().collect();
         let marked_damage = self.marked_damage.clone().into_iter().collect();
         let earlier_copies = self.earlier_copies.values().flatten().cloned().collect();
-        HistorySection { earlier_copies, forks: forks.collect(), lost_progress, marked_damage }.encode_to_vec()
+        let former_readers = self.former_readers.values().cloned().collect();
+        HistorySection { earlier_copies, former_readers, forks: forks.collect(), lost_progress, marked_damage }
+            .encode_to_vec()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<History, CodecError> {
@@ -145,6 +167,11 @@ impl History {
             let id = partition_of(&copy.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("a seal names no partition".to_string()))?;
             history.earlier_copies.entry(id).or_default().push(copy);
+        }
+        for readers in section.former_readers {
+            let id = partition_of(&readers.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("a list of readers names no topic".to_string()))?;
+            history.former_readers.insert(id, readers);
         }
         Ok(history)
     }

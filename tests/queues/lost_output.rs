@@ -322,3 +322,19 @@ fn letters_count_again_if_a_restore_lacks_their_revived_records() {
     run(&cluster, "highwater consume jobs --share workers --until-end");
     assert_eq!(revive(&cluster)["copied"], 3);
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_stopped_share_group_gets_the_jobs_of_its_restored_queue() {
+    let bucket = tempfile::tempdir().unwrap();
+    let cluster = start_tiered("restored-queue", bucket.path());
+    cluster.create_topic("jobs", 1, 1, &[TIERED]);
+    run(
+        &cluster,
+        "seq 3 | highwater produce jobs; highwater group config set workers share.auto.offset.reset=earliest",
+    );
+    records(&cluster, "jobs --share workers --max 1");
+    run(&cluster, "highwater group config unset workers share.auto.offset.reset; highwater tier sync");
+    run(&cluster, "highwater topic delete jobs --yes; highwater cluster restore --topic jobs --yes");
+    assert_eq!(records(&cluster, "jobs --share workers --max 3")[2]["value"], "3");
+}

@@ -70,8 +70,11 @@ impl Coordinator {
                 found.as_ref()?.1.lock().offsets.get_current(&image, &image.topic(id.topic)?.name, id.partition)
             };
             wanted.retain(|id| {
-                set_back_end(&image, *id)
-                    .is_some_and(|end| stored(*id).is_some_and(|it| (0..=end.0).contains(&it.offset)))
+                let is_restored =
+                    image.history.restored_for(id.topic, group).is_some_and(|ms| self.runtime.is_retained(ms));
+                (is_restored && stored(*id).is_none())
+                    || set_back_end(&image, *id)
+                        .is_some_and(|end| stored(*id).is_some_and(|it| (0..=end.0).contains(&it.offset)))
             });
         }
         if wanted.is_empty() {
@@ -121,17 +124,16 @@ impl Coordinator {
             {
                 return Err(GroupError::UnstableOffset);
             }
-            let Some(offsets) = offsets else { return Ok(None) };
             let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, partition));
-            let stored = offsets.get_current(&image, topic, partition);
+            let stored = offsets.and_then(|it| it.get_current(&image, topic, partition));
             let may_pass = |id| {
                 // Only tools ask for all offsets.
                 let is_safe = wanted.is_none()
                     || (require_stable && stored.as_ref().is_some_and(|stored| reveals_fork(stored, id, &image)));
                 has_others && is_safe && self.runtime.open_fork_age(id) >= FORK_WAIT_MS
             };
-            if (require_stable && offsets.is_pending(topic, partition))
-                || (offsets.awaits_fork(&image, topic, partition) && !id.is_some_and(may_pass))
+            if (require_stable && offsets.is_some_and(|it| it.is_pending(topic, partition)))
+                || (offsets.is_some_and(|it| it.awaits_fork(&image, topic, partition)) && !id.is_some_and(may_pass))
             {
                 return Err(GroupError::UnstableOffset);
             }

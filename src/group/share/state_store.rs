@@ -46,7 +46,8 @@ impl Coordinator {
                     let added = changes.len() + if states.has_topic(id.topic) { 1 } else { count };
                     self.runtime.admit_share_states(partition, group, states, added)?;
                 }
-                states.read(id, &image, (leader_epoch, state_epoch), has_lost_progress, changes)
+                let is_lost = has_lost_progress || image.history.restored_for(id.topic, group).is_some();
+                states.read(id, &image, (leader_epoch, state_epoch), is_lost, changes)
             });
             read.collect()
         })

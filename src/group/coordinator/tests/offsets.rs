@@ -3,7 +3,8 @@
 use super::stage::*;
 use crate::error::GroupError;
 use crate::settings::Settings;
-use highwater_ids::LeaderEpoch;
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::history::former_readers;
 use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_platform::clock;
 use highwater_proto::metadata::recovered_partition::Verdict;
@@ -191,4 +192,18 @@ async fn a_recovery_marks_a_group_without_members_unless_its_offsets_are_certain
         image.history.lost_progress.contains_key("g")
     };
     assert_eq!([Verdict::Complete, Verdict::CompleteUntilLastContact].map(is_marked), [false, true]);
+}
+
+#[tokio::test]
+async fn only_a_former_reader_begins_a_restored_topic_at_its_start() {
+    let stage = Stage::new().await;
+    let id = TopicPartition::new(stage.groups.runtime.image().topic_by_name("t").expect("created").id, 0);
+    let readers = former_readers(id.topic, &["g".to_string()].into(), clock::wall_ms()).expect("one group");
+    stage.cluster.edit(|image| image.history.former_readers.extend([(id, readers.clone())]));
+    assert!(stage.groups.fallback_offsets("other", || vec![id]).await.expect("led").is_empty());
+    let mut starts = stage.groups.fallback_offsets("g", || vec![id]).await.expect("led");
+    *starts.get_mut(&id).expect("a former reader") = Some(Offset(4));
+    let wanted = [("t".to_string(), vec![0])];
+    let fetched = stage.groups.fetch_offsets_or("g", Some(&wanted[..]), false, &starts).expect("led");
+    assert!(matches!(&fetched[0].1[0].1, Ok(Some(found)) if found.offset == 4));
 }

@@ -5,6 +5,9 @@ use crate::share_state::partition_of;
 use highwater_ids::*;
 use highwater_proto::metadata::HistoryChange;
 
+/// Former readers are stored just before their topic. If that is missing after this time, its restore has failed.
+const CREATION_MS_MAX: u64 = 3_600_000;
+
 impl Change<'_> {
     pub(super) fn change_history(&mut self, change: HistoryChange) {
         for report in change.forks {
@@ -12,6 +15,18 @@ impl Change<'_> {
                 let end = (LeaderEpoch(report.last_epoch), Offset(report.end.max(0)));
                 self.image.history.close(id, LeaderEpoch(report.fork_epoch), end);
             }
+        }
+        if let Some(readers) = change.former_readers
+            && let Some(id) = partition_of(&readers.partition)
+        {
+            for (other, known) in self.image.history.former_readers.clone() {
+                if self.image.topic(other.topic).is_none()
+                    && known.restored_ms.abs_diff(readers.restored_ms) > CREATION_MS_MAX
+                {
+                    self.image.history.former_readers.remove(&other);
+                }
+            }
+            self.image.history.former_readers.insert(id, readers);
         }
         self.image.history.marked_damage.extend(change.marked_damage);
         for report in change.groups {
@@ -76,6 +91,20 @@ mod tests {
             epoch: LeaderEpoch(epoch),
             offset: Offset(offset),
         })
+    }
+
+    #[test]
+    fn former_readers_stay_as_long_as_their_topic() {
+        let (mut w, topic, failed) =
+            (one_replica(6), World::partition_id().topic, TopicId(uuid::Uuid::from_u128(987_654)));
+        for (id, ms) in [(failed, 0), (topic, 4_000_000)] {
+            let former_readers = crate::history::former_readers(id, &["old".to_string()].into(), ms);
+            w.applies(&Command::from(Kind::History(HistoryChange { former_readers, ..Default::default() })));
+        }
+        assert_eq!(["old", "new"].map(|group| w.image.history.restored_for(topic, group)), [Some(4_000_000), None]);
+        assert_eq!(decode_image(&encode_image(&w.image).unwrap()).unwrap(), w.image);
+        w.applies(&Command::DeleteTopics { topics: vec![topic] });
+        assert!(w.image.history.encode().is_empty());
     }
 
     #[test]

@@ -1,0 +1,37 @@
+//! Keeps the groups that existed before a topic's restore from skipping its records (docs/internals/history.md).
+
+use crate::cluster::TierCluster;
+use crate::source::Source;
+use highwater_ids::TopicId;
+use highwater_metadata::command::ConfigResource;
+use highwater_metadata::history::{HistoryChange, former_readers};
+use highwater_metadata::intent::Intent;
+use highwater_metadata::levels::Feature;
+use highwater_platform::clock;
+use std::collections::BTreeSet;
+use tonic::Status;
+
+pub(super) const UNMARKED: &str = "until the upgrade is finalized, groups that begin at the latest record skip the restored \
+    ones; use `highwater group reset-offsets` before you start their consumers";
+
+/// Returns the groups that had progress in the topic. An empty group goes with its last topic, so the image may lack it.
+pub(super) fn saved_in(source: &Source, topic: &str) -> BTreeSet<String> {
+    let newest = source.checkpoint.supplement.iter().flat_map(|it| &it.newest_offsets);
+    let all = source.checkpoint.contents.offsets.values().flatten().chain(newest);
+    all.filter(|it| it.topic == topic).map(|it| it.group.clone()).collect()
+}
+
+/// Stores these groups and the present ones. The topic must come later, because running consumers begin it at once.
+pub(super) async fn mark(cluster: &TierCluster, topic: TopicId, mut groups: BTreeSet<String>) -> Result<(), Status> {
+    let image = cluster.parts.image();
+    groups.extend(image.groups.groups.keys().cloned());
+    groups.extend(image.configs.overrides.keys().filter_map(|resource| match resource {
+        ConfigResource::Group(name) => Some(name.clone()),
+        _ => None,
+    }));
+    let former_readers = former_readers(topic, &groups, clock::wall_ms());
+    if former_readers.is_none() || !image.allows(Feature::Forks) || image.topic(topic).is_some() {
+        return Ok(());
+    }
+    cluster.parts.submit_one(Intent::from(HistoryChange { former_readers, ..HistoryChange::default() })).await
+}
