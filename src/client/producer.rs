@@ -6,7 +6,7 @@ use super::leader::Leader;
 use super::messages::topic_name;
 use super::metadata::Metadata;
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{select_all, try_join_all};
 use highwater_platform::clock;
 use highwater_records::batch::sequence_after;
 use highwater_records::builder::BatchBuilder;
@@ -126,6 +126,11 @@ struct ProducerIdentity {
     epoch: i16,
 }
 
+/// A topic has refused a batch for the contents of a record.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidRecord(String);
+
 pub struct Producer {
     queues: Vec<mpsc::Sender<Queued>>,
     queue_bytes: Arc<Semaphore>,
@@ -184,6 +189,11 @@ impl Producer {
         let size = u32::try_from(record.size()).unwrap_or(u32::MAX).min(QUEUED_BYTES_MAX);
         let _share = self.queue_bytes.clone().acquire_many_owned(size).await.ok();
         self.queues[partition].send(Queued { record, _share }).await.is_ok()
+    }
+
+    /// Waits until the task of any partition has given up.
+    pub async fn failed(&self) {
+        select_all(Vec::from_iter(self.queues.iter().map(|queue| Box::pin(queue.closed())))).await;
     }
 
     /// Waits until all queued records are written, and returns their number. Fails as soon as one partition's task
@@ -307,11 +317,12 @@ impl PartitionWriter {
                     }
                     Reaction::AskMetadata | Reaction::Retry => errors::code_name(code),
                     Reaction::Final | Reaction::OutOfRange => {
-                        anyhow::bail!(
-                            "cannot write to partition {}: {}{reason}",
-                            self.leader.partition,
-                            errors::code_name(code)
-                        )
+                        let (partition, name) = (self.leader.partition, errors::code_name(code));
+                        let words = format!("cannot write to partition {partition}: {name}{reason}");
+                        if code == ErrorCode::InvalidRecord.code() {
+                            return Err(InvalidRecord(words).into());
+                        }
+                        anyhow::bail!(words)
                     }
                 },
             };

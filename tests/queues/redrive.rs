@@ -163,3 +163,14 @@ fn a_shorter_retention_names_the_letters_and_jobs_that_it_deletes() {
         assert!(printed.contains(words), "{printed}");
     }
 }
+
+#[test]
+fn a_record_that_fails_validation_can_be_skipped() {
+    let script = r#"printf '{"key":%s,"value":"job"}\n' null '"plain"' null | highwater produce jobs --json"#;
+    let cluster = with_dead_records("redrive-invalid", &[], script, 3);
+    run(&cluster, "highwater topic config set jobs highwater.key.schema.validation=id");
+    assert_refused(&cluster, "group redrive workers --execute", "letter 1 of dlq.jobs-0");
+    let skipping = json_of(&cluster, "group redrive workers --skip-refused --execute");
+    assert_eq!((&skipping["sent"], &skipping["refused"]), (&json!(1), &json!(1)));
+    assert_eq!(end_of(&cluster, "jobs"), 5);
+}

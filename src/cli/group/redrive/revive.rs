@@ -167,8 +167,8 @@ impl Revive {
         };
         if found.untrusted > 0 {
             lines.push(format!(
-                "left {} that a client or an older release wrote, or whose topic the group does not read; run the \
-                 command without --revive for those",
+                "left {} that a client or an older release wrote, or whose topic was restored, was recreated or is \
+                 not read by the group; run the command without --revive for those",
                 counted(found.untrusted, "letter")
             ));
         }

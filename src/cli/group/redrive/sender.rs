@@ -1,7 +1,8 @@
 //! Produces the records of some letters, and counts the outcome.
 //!
 //! Each letter is checked before its record is queued. So a letter that cannot be sent ends a step exactly before
-//! itself, and the next run repeats nothing.
+//! itself, and the next run repeats nothing. Only a broker can check schemas, so a topic with validation gets its records
+//! one at a time.
 
 use super::jobs::{Status, Use};
 use super::letter::{Letter, Original, SourcePlace};
@@ -12,7 +13,7 @@ use super::topics::{Denied, OpenTopic, Topics};
 use crate::output;
 use anyhow::{Context, bail};
 use highwater_client::consumer::ReceivedRecord;
-use highwater_client::producer::{Acked, Acks, Options, Producer, RecordToSend};
+use highwater_client::producer::{Acked, Acks, InvalidRecord, Options, Producer, RecordToSend};
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::history::Position;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -94,14 +95,23 @@ enum Refusal {
     TooLarge { topic: String, bytes: usize, bytes_max: usize },
     #[error("the record has no key, and topic {0} is compacted. Send it elsewhere with --to")]
     NoKey(String),
+    #[error("{0}. Send it elsewhere with --to, or turn the topic's validation off meanwhile")]
+    Invalid(InvalidRecord),
+    #[error(
+        "the ACLs hide topic {0} from you, so the letter may well be valid. Get Read, Write and DescribeConfigs on that \
+         topic with `highwater acl add`"
+    )]
+    Hidden(String),
 }
 
 /// The records of one step, which all go to one topic.
 struct Output {
     target: Arc<OpenTopic>,
-    /// `None` in a run that only counts.
+    /// `None` in a run that only counts, and after a refused record.
     producer: Option<Producer>,
     acked: mpsc::Receiver<Acked>,
+    /// The reports that were taken from `acked` already.
+    confirmed: Vec<Acked>,
     records: u64,
 }
 
@@ -126,7 +136,9 @@ impl Sender {
                 }
             }
         }
-        let Some(Output { target, producer, mut acked, records }) = output else { return (done, outcome) };
+        let Some(Output { target, producer, mut acked, mut confirmed, records }) = output else {
+            return (done, outcome);
+        };
         let topic = &target.metadata.topic;
         if let Some(producer) = producer
             && let Err(error) = producer.finish().await
@@ -135,11 +147,17 @@ impl Sender {
                 format!("topic {topic} may have up to {records} further records, which the next run sends again");
             return (0, Err(error.context(left)));
         }
-        self.landed.extend(std::iter::from_fn(|| acked.try_recv().ok()).filter_map(|batch| {
+        confirmed.extend(std::iter::from_fn(|| acked.try_recv().ok()));
+        self.landed.extend(confirmed.into_iter().filter_map(|batch| {
             let partition = TopicPartition::new(TopicId(target.id.parse().ok()?), batch.partition.try_into().ok()?);
             batch.end.map(|(epoch, end)| Position { partition, epoch: LeaderEpoch(epoch), offset: Offset(end) })
         }));
-        self.report.add(topic, records, target.is_compacted);
+        if target.is_validated && !self.report.is_executed && !self.report.topics.contains_key(&**topic) {
+            output::note(&format!("warning: topic {topic} checks schemas, and only --execute shows what it refuses"));
+        }
+        if records > 0 {
+            self.report.add(topic, records, target.is_compacted);
+        }
         (done, outcome)
     }
 
@@ -150,6 +168,9 @@ impl Sender {
         record: &ReceivedRecord,
         output: &mut Option<Output>,
     ) -> anyhow::Result<bool> {
+        if self.report.is_executed && output.as_ref().is_some_and(|open| open.producer.is_none()) {
+            return Ok(false);
+        }
         let group = self.report.group.clone();
         let Some(letter) = Letter::of(record, &group) else {
             self.report.foreign += 1;
@@ -171,13 +192,7 @@ impl Sender {
         let choice = self.choose(&letter, successor, &mut is_offset_reused).await;
         match choice.with_context(|| format!("cannot send {}", name()))? {
             Choice::Missing => self.report.missing += 1,
-            Choice::Refused(refusal) if self.rules.skips_refused => {
-                self.report.refused += 1;
-                if self.report.refused <= NAMED_MAX {
-                    output::note(&format!("skipping {}: {refusal}", name()));
-                }
-            }
-            Choice::Refused(refusal) => bail!("cannot send {}: {refusal}. To pass it, add --skip-refused", name()),
+            Choice::Refused(refusal) => self.refuse(&name(), &refusal)?,
             Choice::Send(target, to_send) => {
                 let open = match output.take() {
                     Some(open) => output.insert(open),
@@ -192,7 +207,11 @@ impl Sender {
                 {
                     return Ok(false);
                 }
-                open.records += 1;
+                match open.confirm().await.map_err(anyhow::Error::downcast::<InvalidRecord>) {
+                    Ok(()) => open.records += 1,
+                    Err(Ok(invalid)) => self.refuse(&name(), &Refusal::Invalid(invalid))?,
+                    Err(Err(error)) => return Err(error.context(format!("the next run sends {} again", name()))),
+                }
             }
         }
         // A later letter may be about the record that has the offset now.
@@ -200,6 +219,18 @@ impl Sender {
             self.seen.insert(letter.source);
         }
         Ok(true)
+    }
+
+    /// Skips the letter, or fails.
+    fn refuse(&mut self, letter: &str, refusal: &Refusal) -> anyhow::Result<()> {
+        if !self.rules.skips_refused {
+            bail!("cannot send {letter}: {refusal}. To pass it, add --skip-refused");
+        }
+        self.report.refused += 1;
+        if self.report.refused <= NAMED_MAX {
+            output::note(&format!("skipping {letter}: {refusal}"));
+        }
+        Ok(())
     }
 
     async fn choose(
@@ -215,7 +246,7 @@ impl Sender {
         let source = match self.topics.open(name).await {
             // A forged letter may name a topic that the operator may not describe.
             Err(error) if !is_read && error.is::<Denied>() => {
-                return Ok(Choice::Refused(Refusal::NeverRead(name.clone())));
+                return Ok(Choice::Refused(Refusal::Hidden(name.clone())));
             }
             source => source?,
         };
@@ -284,6 +315,20 @@ impl Output {
             true => Some(Producer::start(&target.metadata, target.partitions, options, reports).await?),
             false => None,
         };
-        Ok(Output { target, producer, acked, records: 0 })
+        Ok(Output { target, producer, acked, confirmed: Vec::new(), records: 0 })
+    }
+
+    /// Waits until a topic with validation has taken the last record.
+    async fn confirm(&mut self) -> anyhow::Result<()> {
+        let Some(producer) = self.producer.take_if(|_| self.target.is_validated) else { return Ok(()) };
+        let acked = tokio::select! {
+            biased;
+            acked = self.acked.recv() => acked,
+            () = producer.failed() => None,
+        };
+        let Some(acked) = acked else { return producer.finish().await.map(drop) };
+        self.confirmed.push(acked);
+        self.producer = Some(producer);
+        Ok(())
     }
 }

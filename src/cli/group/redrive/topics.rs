@@ -7,6 +7,7 @@ use highwater_client::errors::code_name;
 use highwater_client::group::coordinator::Coordinator;
 use highwater_client::messages::{metadata_of_topics, text};
 use highwater_client::metadata::Metadata;
+use highwater_config::schemas::{CONFLUENT_KEYS, CONFLUENT_VALUES, KEY_VALIDATION, VALUE_VALIDATION};
 use highwater_config::topic::{CLEANUP_POLICY, MAX_MESSAGE_BYTES};
 use highwater_ids::TopicId;
 use highwater_wire::error_code::ErrorCode;
@@ -33,6 +34,8 @@ pub(crate) struct OpenTopic {
     pub id: String,
     pub partitions: usize,
     pub is_compacted: bool,
+    /// Brokers check its records against schemas.
+    pub is_validated: bool,
     pub batch_bytes_max: usize,
 }
 
@@ -74,6 +77,11 @@ impl Topics {
             return Ok(None);
         };
         let limit = config_of(&mut self.broker, TOPIC_RESOURCE, name, MAX_MESSAGE_BYTES.name()).await?;
+        let mut is_validated = false;
+        for config in [VALUE_VALIDATION.name(), KEY_VALIDATION.name(), CONFLUENT_VALUES.name(), CONFLUENT_KEYS.name()] {
+            let level = config_of(&mut self.broker, TOPIC_RESOURCE, name, config).await?;
+            is_validated |= level.is_some_and(|level| level != "off" && level != "false");
+        }
         let metadata = Metadata::open(self.access.bootstrap.clone(), self.access.settings.clone(), name);
         let partitions = metadata.partitions(DEADLINE).await?;
         Ok(Some(OpenTopic {
@@ -81,6 +89,7 @@ impl Topics {
             id: id_of(&mut self.broker, name).await?.to_string(),
             partitions,
             is_compacted: policy.contains("compact"),
+            is_validated,
             batch_bytes_max: limit.and_then(|limit| limit.parse().ok()).unwrap_or(usize::MAX),
         }))
     }
