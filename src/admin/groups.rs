@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-mod queues;
+pub(crate) mod queues;
 mod reset_offsets;
 
 /// How long the other coordinators may take to list their groups.

@@ -174,3 +174,10 @@ fn a_record_that_fails_validation_can_be_skipped() {
     assert_eq!((&skipping["sent"], &skipping["refused"]), (&json!(1), &json!(1)));
     assert_eq!(end_of(&cluster, "jobs"), 5);
 }
+
+#[test]
+fn the_letters_of_a_deleted_group_are_not_deleted_unasked() {
+    let cluster = with_dead_records("letters-orphaned", &[], "seq 3 | highwater produce jobs", 3);
+    run(&cluster, "highwater group delete workers");
+    assert_refused(&cluster, "topic delete dlq.jobs", "3 dead letters of share group workers");
+}

@@ -194,7 +194,7 @@ impl KnownCounts {
 }
 
 /// Returns the number of records in a topic; `None` unless all of its leaders respond.
-async fn records_in(topic: &str, groups: &Coordinator, image: &Image) -> Option<u64> {
+pub(crate) async fn records_in(topic: &str, groups: &Coordinator, image: &Image) -> Option<u64> {
     let topic = image.topic_by_name(topic)?;
     let questions = (0..).take(topic.partitions.len()).map(|index| Question::of(TopicPartition::new(topic.id, index)));
     let ends = groups.log_ends(questions.collect()).await;

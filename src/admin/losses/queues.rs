@@ -2,6 +2,7 @@
 
 use super::inquiry::Inquiry;
 use crate::groups::GroupsService;
+use crate::groups::queues::records_in;
 use futures::future::join_all;
 use highwater_admin_api::losses::{Queue, Removal, has_letters, of_queue, unchecked, unwritten};
 use highwater_config::share::DEAD_LETTER_TOPIC;
@@ -10,7 +11,7 @@ use highwater_metadata::group_change::{GroupHeader, GroupMember};
 use highwater_metadata::losses::LossyChange;
 use highwater_platform::clock;
 use highwater_proto::admin::groups_server::Groups;
-use highwater_proto::admin::{DescribeGroupRequest, DescribeGroupResponse, Loss};
+use highwater_proto::admin::{DeadLetterTopic, DescribeGroupRequest, DescribeGroupResponse, Loss};
 use highwater_share::dead_letters::target::Target;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use parking_lot::Mutex;
@@ -162,6 +163,18 @@ async fn describe(inquiry: &Inquiry, name: &str) -> Option<DescribeGroupResponse
 
 async fn queue(inquiry: &Inquiry, name: &str) -> Option<Queue> {
     let mut group = describe(inquiry, name).await?;
+    // A group's configs and letters outlive it, and a redrive can still use them.
+    if group.dead_letters.is_none()
+        && let Some(Target { topic, copies_records, .. }) = Target::of(&inquiry.image, name)
+    {
+        let records = match inquiry.parts.groups.get() {
+            Some(groups) => inquiry.ask(Box::pin(records_in(&topic, groups, &inquiry.image))).await.flatten(),
+            None => None,
+        };
+        group.name = name.to_string();
+        group.dead_letters =
+            (records != Some(0)).then_some(DeadLetterTopic { topic, copies_records, records, problem: None });
+    }
     if let Some(letters) = group.dead_letters.as_mut().filter(|it| !inquiry.image.topic_ids.contains_key(&it.topic)) {
         letters.records = Some(0);
     }
