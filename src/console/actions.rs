@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::fields::Fields;
 use highwater_admin_api::access::{acl_message, sentence};
-use highwater_config::topic::is_retention_config;
+use highwater_config::topic::{PROTECTED, is_retention_config};
 use highwater_config::topic_tiering;
 use highwater_proto::admin::find_losses_request::Change;
 use highwater_proto::admin::*;
@@ -144,9 +144,9 @@ fn confirmed(form: &Fields, field: &str) -> Result<String, String> {
     }
 }
 
-/// Tells whether a change of this config of a topic or broker can delete records.
+/// Tells whether a change of this config of a topic or broker can delete records, or allow that.
 pub(crate) fn deletes_records(config: &str) -> bool {
-    is_retention_config(config) || config == topic_tiering::ENABLE.name()
+    is_retention_config(config) || config == topic_tiering::ENABLE.name() || config == PROTECTED.name()
 }
 
 fn dry_run(change: Change) -> Call {
@@ -236,6 +236,12 @@ fn quota_change(is_set: bool, form: &Fields) -> Result<AlterQuotasRequest, Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_end_of_a_protection_needs_the_name_of_its_topic() {
+        let form = |confirm| Fields::of(&[("topic", "a"), ("name", PROTECTED.name()), ("confirm", confirm)]);
+        assert_eq!(["", "a"].map(|typed| call("unset-config", &form(typed)).is_ok()), [false, true]);
+    }
 
     #[test]
     fn destructive_actions_need_the_name_of_their_object() {
