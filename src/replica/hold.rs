@@ -6,9 +6,6 @@ use highwater_log::disk::folder_set::member::FolderState;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::HoldPart;
 
-/// A tagged field of our own in Metadata. A link sets it in its request. The response repeats it in each held topic.
-pub const HOLD_TAG: i32 = 10_022;
-
 /// Returns the configs that the replicas of a topic obey. A held topic has no cleanup policy. Its local retention goes
 /// on, because that removes only records that the bucket has.
 pub(super) fn obeyed(image: &Image, topic: &str, config: TopicConfig) -> TopicConfig {

@@ -47,7 +47,7 @@ mod fork_reports;
 mod gauges;
 #[cfg(test)]
 mod golden;
-pub mod hold;
+mod hold;
 mod idle_producers;
 mod integrity;
 mod leader;

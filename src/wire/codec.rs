@@ -27,6 +27,8 @@ pub const FETCH_EMPTIES_TAG: i32 = 10_004;
 pub const FETCH_LANE_TAG: i32 = 10_000;
 /// A tagged field of DescribeAcls, by which a link asks for the ACLs of subjects too. The response repeats it.
 pub const SUBJECT_ACLS_TAG: i32 = 10_021;
+/// A tagged field of Metadata, by which a link asks for the hold on deletions. The response repeats it in each held topic.
+pub const HOLD_TAG: i32 = 10_022;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;

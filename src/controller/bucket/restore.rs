@@ -31,7 +31,9 @@ pub enum RestoreRefusal {
     BegunOtherwise(String),
     #[error("another cluster took over the bucket during this restore; begin again with empty data directories")]
     Overtaken,
-    #[error("topic {0} exists in this cluster and in the checkpoint; stop its clients, and delete it here first")]
+    #[error(
+        "topic {0} exists in this cluster and in the checkpoint; stop its clients, save its records, and delete it here first"
+    )]
     TopicExists(String),
     #[error("cannot place topic {topic}: {source}; start more brokers, or give --max-replicas")]
     Placement { topic: String, source: PlacementError },

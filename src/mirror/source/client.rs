@@ -10,7 +10,7 @@ use highwater_client::messages::metadata_of_topics;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_platform::clock;
-use highwater_replica::hold::HOLD_TAG;
+use highwater_wire::codec::HOLD_TAG;
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

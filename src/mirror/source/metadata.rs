@@ -4,7 +4,7 @@ use super::error::SourceError;
 use highwater_ids::*;
 use highwater_metadata::mirror_change::TopicOrigin;
 use highwater_platform::address::host_and_port;
-use highwater_replica::hold::HOLD_TAG;
+use highwater_wire::codec::HOLD_TAG;
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;

@@ -18,14 +18,13 @@ use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
-use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::image::topics::{Partition, Topic};
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, SubmitError, TopicIntent};
 use highwater_metadata::update::Updates;
 use highwater_platform::clock;
-use highwater_replica::hold::HOLD_TAG;
+use highwater_wire::codec::HOLD_TAG;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -71,7 +70,8 @@ pub(crate) async fn handle(
     let creatable = creatable(&image, &requested_topics);
     if !creatable.is_empty() {
         let configs = ConfigLayers::new(&image.configs, &services.config.kafka, services.config.node_id);
-        if request.allow_auto_topic_creation && configs.get(AUTO_CREATE_TOPICS) && !awaits_restore(&image) {
+        // A topic that a client created would be in the way of the restored one.
+        if request.allow_auto_topic_creation && configs.get(AUTO_CREATE_TOPICS) && !image.tiers.bucket.is_restoring() {
             let (allowed, denied) = scope.creatable(context, creatable);
             if !allowed.is_empty() {
                 failures = create(context, allowed).await;
@@ -96,14 +96,6 @@ pub(crate) async fn handle(
         }
     }
     response
-}
-
-/// Tells whether a restore may bring the topics. One that a client created would be in its way, and consumers
-/// would take their positions along into the restored topic.
-fn awaits_restore(image: &Image) -> bool {
-    let bucket = &image.tiers.bucket;
-    let is_foreign = matches!(bucket.ownership, Ownership::Foreign { .. });
-    bucket.is_restoring() || (is_foreign && image.topics.values().all(|topic| is_internal(&topic.name)))
 }
 
 /// Returns the image once its leaders are not in doubt, but waits only a moment. A client whose leader just died asks

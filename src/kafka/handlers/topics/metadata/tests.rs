@@ -193,14 +193,3 @@ async fn an_answer_waits_once_however_often_contact_is_lost() {
     let at_once = wait_for_fencing(|| image.clone(), |_| None, || tell.lock().subscribe());
     assert!(futures::FutureExt::now_or_never(at_once).is_some(), "no leader is in doubt");
 }
-
-#[test]
-fn no_topic_is_created_in_the_way_of_a_restore() {
-    let (mut empty, mut used) = (Image::default(), testing::image());
-    assert!(!awaits_restore(&empty));
-    let foreign = Ownership::Foreign { owner: empty.cluster_id };
-    (empty.tiers.bucket.ownership, used.tiers.bucket.ownership) = (foreign, foreign);
-    assert!(awaits_restore(&empty) && !awaits_restore(&used));
-    used.tiers.bucket.ownership = Ownership::Restoring;
-    assert!(awaits_restore(&used));
-}
