@@ -96,7 +96,7 @@ fn a_compacted_topic_is_promoted_unless_its_keys_really_differ() {
         (has_key("deleted", "doomed") == 0).then_some(())
     });
     mirror(&here, &["resume", "l"]).assert_ok("resume");
-    assert_refused(&mirror(&here, &["promote", "l", "--timeout", "80s"]), "Delete the topic here to copy it again");
+    assert_refused(&mirror(&here, &["promote", "l", "--timeout", "80s"]), "delete the topic here to copy it again");
     assert_refused(&mirror(&here, &["verify", "l"]), "the source has deleted 1 key that this cluster still has");
 
     run_words(&here, "topic delete deleted --yes");
