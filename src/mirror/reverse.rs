@@ -32,6 +32,8 @@ pub struct ReversePlan {
     pub source_starts: BTreeMap<TopicPartition, Offset>,
     /// Selected topics of both clusters that cannot be reversed, with the reasons.
     pub left_out: Vec<(String, &'static str)>,
+    /// Selected topics that are writable here, and that the other cluster does not show.
+    pub only_here: Vec<String>,
     /// The partitions whose common ends must be read from the logs, with the ends that seals and forks suggest.
     pub presumed_ends: BTreeMap<TopicPartition, Option<Offset>>,
     /// Mirror partitions that have stopped and need a new common end, each with its `attempt` in the image.
@@ -79,7 +81,10 @@ impl Engine {
         let origins = source.origins(&writable, usize::MAX).await?;
 
         let (source_cluster_id, are_named) = (metadata.cluster_id.clone(), !names.is_empty());
-        let mut plan = ReversePlan { source_cluster_id, are_named, ..ReversePlan::default() };
+        let own = image.topic_ids.iter().filter(|(name, id)| !is_internal(name) && !image.mirrors.is_read_only(**id));
+        let only_here =
+            own.map(|(name, _)| name).filter(|name| is_chosen(name) && pair(name).is_none()).cloned().collect();
+        let mut plan = ReversePlan { source_cluster_id, only_here, are_named, ..ReversePlan::default() };
         for (ours, theirs) in pairs {
             let added = match image.mirrors.topics.get(&ours.id).filter(|mirror| !mirror.is_promoted()) {
                 Some(mirror) if mirror.link.as_deref() != Some(link) => Err("is a mirror of another link"),

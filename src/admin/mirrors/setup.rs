@@ -92,6 +92,12 @@ pub(crate) async fn reverse(
         let problem = format!("It is not reversed, because it {reason}.");
         report.add(Severity::Warning, "topic", topic, problem, "Correct that, or leave it out with --exclude-topics.");
     }
+    for topic in &plan.only_here {
+        let problem = "It stays writable here, because the other cluster lacks it or hides it from the link's user.";
+        let remedy = "If its clients move, save its records and produce them there. If it was deleted there, delete it \
+                      here too. Otherwise leave it out with --exclude-topics.";
+        report.add(Severity::Warning, "topic", topic, problem, remedy);
+    }
     let reversal = Reversal { links, link: &name, plan: &plan, selection: &selection, cuts_tail, cuts_head };
     let losses = reversal.measure(&engine.probe(&settings), &mut report).await?;
     schedules::warn_of_split(&image, &mut report);
