@@ -76,6 +76,12 @@ fn reverse_cuts_only_selected_topics_moves_groups_back_and_may_be_repeated() {
     producer.flush(DEADLINE).expect("sent");
     wait_status(&west, "east", "the open transaction is copied", |status| copied(status, "__heartbeat") == 1);
     mirror(&west, &["failover", "east", "--yes"]).assert_ok("failover");
+    mirror(&west, &["delete", "east"]).assert_ok("delete");
+    for topic in ["__late", "unselected"] {
+        east.create_topic(topic, 1, 1, &[]);
+    }
     let said = reverse("--topics __.*").assert_ok("reverse").stdout();
+    assert!(said.contains("topic __late") && said.contains("It stays writable here"), "{said}");
+    assert!(!said.contains("unselected") && !said.contains("__consumer_offsets"), "{said}");
     assert!(said.contains("transaction of 'pulse' is still open"), "{said}");
 }
