@@ -210,7 +210,11 @@ impl Receiver<'_> {
             Phase::Comparing { ours, .. }
                 if (first.base_offset, first.crc) != (ours.base_offset, ours.crc) && self.is_compacted() =>
             {
-                self.copy.keys.lock().doubt(self.status.log_end, clock::now());
+                let mut keys = self.copy.keys.lock();
+                // Each site compacts a quiet partition's last batch in its own way, so a new leader keeps its pause.
+                if first.base_offset != ours.base_offset || !keys.is_in_doubt() {
+                    keys.doubt(self.status.log_end, clock::now());
+                }
             }
             // The source's log may start inside a batch, and a log holds only whole ones.
             Phase::Skipping { from } => {
