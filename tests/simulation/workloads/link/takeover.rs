@@ -61,8 +61,15 @@ impl Operator {
         while self.tend().await == Condition::Sound {
             let timeout_ms = *self.chance.choose(&[1_000, 3_000, 10_000]);
             let request = PromoteMirrorRequest { name: self.link.clone(), timeout_ms, ..Default::default() };
-            if self.mirror.promote(&request).await.is_ok() {
-                return true;
+            let Err(refusal) = self.mirror.promote(&request).await else { return true };
+            // A purge here may have missed the present source, whose stopped group never gets past those records.
+            let may_lag = |ledger: &Rc<Ledger>| {
+                let end = ledger.purged_end.get();
+                ledger.committed.get().unwrap_or(0) < end
+                    || ledger.doubtful_commits.borrow().iter().any(|(_, offset)| *offset < end)
+            };
+            if refusal.message().contains("only the source has the oldest") && self.ledgers().iter().any(may_lag) {
+                break;
             }
             if self.run.phase() == Phase::Faults && self.chance.one_in(6) {
                 break;
