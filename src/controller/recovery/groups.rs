@@ -3,6 +3,7 @@
 use super::bucket::SavedState;
 use super::topics::placed;
 use highwater_config::broker::BrokerConfigs;
+use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_ids::*;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::encoding::digest;
@@ -103,18 +104,42 @@ pub(super) fn adopt_offsets(
     warnings
 }
 
-/// Warns of topics that may lack the results of work which surviving offsets count as done.
-pub(super) fn lost_results(image: &Image, recovery: &Recovery) -> Option<String> {
+/// Returns the topics that may lack records from before the last contact, without the internal ones.
+fn incomplete_topics(recovery: &Recovery) -> BTreeSet<&str> {
     let short = recovery.topics.values().filter(|topic| {
         !is_internal(&topic.name)
             && topic.partitions.iter().any(|it| matches!(it.verdict(), Verdict::Lost | Verdict::MayBeMissing))
     });
-    let short = BTreeSet::from_iter(short.map(|topic| &topic.name));
+    short.map(|topic| topic.name.as_str()).collect()
+}
+
+/// Warns of topics that may lack the results of work which surviving offsets count as done.
+pub(super) fn lost_results(image: &Image, recovery: &Recovery) -> Option<String> {
+    let short = incomplete_topics(recovery);
     (!short.is_empty() && image.topic_ids.contains_key(OFFSETS_TOPIC)).then(|| {
         format!(
             "A job whose offsets have survived does not write its lost results again. Before it starts, set its group \
              back with `highwater group reset-offsets` if it writes to one of these topics: {}.",
             first_listed(short, NAMED_MAX)
+        )
+    })
+}
+
+/// Warns of the share groups that may stay past dead records without letters. A group writes a lost letter again only
+/// while it has the receipt, which it drops once all copies of the topic have that letter.
+pub(super) fn lost_letters(image: &Image, recovery: &Recovery) -> Option<String> {
+    let short = incomplete_topics(recovery);
+    let share_groups = image.groups.groups.keys().filter(|group| image.share_group(group).is_some());
+    let exposed = Vec::from_iter(share_groups.filter_map(|group| {
+        let topic = image.configs.own_of_group(group)(DEAD_LETTER_TOPIC.name())?;
+        (short.contains(topic) && !image.configs.is_uploading(topic)).then(|| format!("{group} (in {topic})"))
+    }));
+    (!exposed.is_empty()).then(|| {
+        format!(
+            "DEAD LETTERS of these share groups may be lost, and no redrive finds their records then: {}. To deliver \
+             those again, together with all finished jobs, stop the workers and run `highwater group reset-offsets \
+             GROUP --all-topics --to-earliest --execute` before you end the hold.",
+            first_listed(exposed, NAMED_MAX)
         )
     })
 }
@@ -133,4 +158,25 @@ pub(super) fn returned(before: &Image, saved: Option<&SavedState>) -> Option<Str
             first_listed(returned, NAMED_MAX)
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_proto::metadata::{RecoveredPartition, RecoveredTopic};
+
+    #[test]
+    fn the_plan_names_the_share_groups_whose_letters_are_lost() {
+        let (mut image, mut recovery) = (Image::default(), Recovery::default());
+        for (group, verdict) in [("a", Verdict::Lost), ("b", Verdict::Complete), ("c", Verdict::MayBeMissing)] {
+            let (config, name) = (DEAD_LETTER_TOPIC.name().to_string(), format!("dlq.{group}"));
+            image.mark_lost_group(group, true);
+            image.configs.change(&ConfigResource::Group(group.into()), [(&config, Some(&name))]);
+            let partitions = vec![RecoveredPartition { verdict: verdict.into(), ..Default::default() }];
+            recovery.topics.insert(name.clone(), RecoveredTopic { name, partitions });
+        }
+        let warning = lost_letters(&image, &recovery).unwrap();
+        assert!(warning.contains(": a (in dlq.a), c (in dlq.c). ") && warning.contains("--to-earliest"), "{warning}");
+        assert_eq!(lost_letters(&image, &Recovery::default()), None);
+    }
 }
