@@ -7,7 +7,7 @@ use crate::error::GroupError;
 use crate::log_ends::Question;
 use crate::timers::Millis;
 use highwater_ids::{Offset, TopicPartition};
-use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::group_partition::{TRANSACTIONS_TOPIC, is_internal};
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -178,7 +178,8 @@ impl Coordinator {
     fn awaits_restore(&self, image: &Image, topic: &str) -> bool {
         let bucket = &image.tiers.bucket;
         let may_begin = self.runtime.settings.has_bucket && bucket.ownership.is_new();
-        bucket.is_restoring() || (may_begin && !image.topic_ids.contains_key(topic))
+        // A cluster with topics may never be restored, and one missing topic would hold up a consumer's others for ever.
+        bucket.is_restoring() || (may_begin && !is_internal(topic) && image.topic_ids.keys().all(|it| is_internal(it)))
     }
 }
 

@@ -32,3 +32,11 @@ async fn before_a_restore_only_the_offsets_of_missing_topics_wait() {
     stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Owned);
     assert_eq!(stage.fetched(true), Ok(None));
 }
+
+#[tokio::test]
+async fn a_cluster_with_topics_of_its_own_waits_for_no_restore() {
+    let stage = Stage::with(Settings { has_bucket: true, ..Settings::for_tests() }).await;
+    stage.cluster.name_topic("other", Some(9));
+    stage.cluster.name_topic("t", None);
+    assert_eq!([stage.fetched(true), stage.fetched(false)], [Ok(None), Ok(None)]);
+}
