@@ -9,6 +9,8 @@ use std::path::Path;
 pub(super) const DAMAGE_FILE: &str = "damage";
 /// Begins the reason of damage that is a bad sector.
 pub(super) const UNREADABLE: &str = "the disk cannot read";
+/// Ends the reason of a cut that an interrupted write explains.
+pub(super) const INTERRUPTED: &str = "; a crash may have kept later writes without this one";
 
 /// A range of offsets whose bytes differ from those that were appended. Invariant: `from` ≤ `to`. They are equal only
 /// where recovery has cut the log.
@@ -27,6 +29,11 @@ impl Damage {
     /// Whether recovery has cut the log there already. Then the records above are gone from this copy.
     pub fn is_cut(&self) -> bool {
         self.from == self.to
+    }
+
+    /// Whether a crash alone explains this cut. No synced record is lost then.
+    pub fn may_be_interrupted_write(&self) -> bool {
+        self.reason.ends_with(INTERRUPTED)
     }
 
     /// A log remembers only the damage with the lowest rank. A cut comes first, because nothing else tells of it. A read

@@ -350,6 +350,28 @@ fn a_group_goes_back_when_the_only_copy_is_cut_above_its_stored_high_watermark()
 }
 
 #[test]
+fn a_write_that_a_crash_left_out_makes_no_fork() {
+    let mut story = Story::new("left-out", 1, &[]);
+    story.write(0..4);
+    // A fork at the log's end would lower this offset.
+    story.commit("g", 6);
+    story.0.stop(1);
+    story.0.start(1, Under::Shim);
+    story.assert_has(0..4);
+    story.0.kill(1);
+    story.0.forget(1);
+    let path = story.segment(1, "t");
+    let bytes = fs::read(&path).unwrap();
+    let last = batches(&bytes).nth(3).unwrap().unwrap();
+    let later = [&5i64.to_be_bytes()[..], &last.of(&bytes)[8..]].concat();
+    fs::write(&path, [&bytes[..last.position + last.size], &[0; 1_024], &later].concat()).unwrap();
+    story.0.start(1, Under::Shim);
+    story.write(4..10);
+    assert_eq!(wait_for("the offset", DEADLINE, || story.committed("g")), Offset::Offset(6));
+    assert!(story.0.log(1).contains("a crash may have kept later writes"));
+}
+
+#[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn a_follower_gets_past_a_batch_that_is_given_up() {
     let mut story = Story::new("given-up", 3, &["min.insync.replicas=1", "unclean.leader.election.enable=true"]);

@@ -3,7 +3,7 @@
 use super::batch_check::{BLOCK_BYTES, FileWindow, Place, check};
 use super::torn_write::may_be_torn;
 use super::{flipped_bit, rebuild};
-use highwater_ids::LeaderEpoch;
+use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::disk::File;
 use highwater_records::batch::BatchHeader;
 use std::io;
@@ -14,6 +14,11 @@ pub(crate) enum Salvage {
     /// Only the records are damaged. The header tells all that the indexes, epochs and producers need.
     StepOver(BatchHeader),
     Cut,
+}
+
+/// Whether the bad batch at `position`, which should begin with the offset `next`, looks like an interrupted write.
+pub(crate) fn may_be_interrupted(file: &File, position: u64, next: Offset) -> io::Result<bool> {
+    may_be_torn(&mut FileWindow::new(file, file.len()?), position, next)
 }
 
 /// Decides on the batch at `position`. `epoch` is that of the batch before it. `is_synced` says that no write to the

@@ -110,9 +110,11 @@ impl Partition {
         self.update(|state, actions| {
             let Some(log) = state.log.as_mut() else { return };
             let end = log.log_end();
-            let cut = log.damage().filter(|damage| damage.is_cut()).map(|damage| damage.from);
-            // The stored high watermark is some seconds old, so records above it may be acknowledged too.
-            state.integrity.has_lost_end = end < known || cut == Some(end);
+            let cut = log.damage().filter(|damage| damage.is_cut());
+            // The stored high watermark is some seconds old, so records above it may be acknowledged too. But an
+            // ordinary power cut must make no fork, because jobs with transactions would then repeat records.
+            state.integrity.has_lost_end =
+                end < known || cut.is_some_and(|it| it.from == end && !it.may_be_interrupted_write());
             if end < known && cut.is_none() {
                 simulated::reached("log ends below its high watermark");
                 let reason = format!("the log ends at {end}, below the high watermark {known} known before the stop");

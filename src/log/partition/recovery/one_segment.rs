@@ -1,7 +1,7 @@
 //! Checks the batches of one segment, and saves or cuts off the damaged ones.
 
 use super::steps::Recovery;
-use crate::damage::Damage;
+use crate::damage::{Damage, INTERRUPTED};
 use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
 use crate::partition::epochs::Epochs;
 use crate::partition::producer_snapshot;
@@ -102,8 +102,11 @@ impl Recovery<'_> {
         let at = end.next_offset;
         // Nothing is lost if the next segment begins exactly where the good batches end.
         let is_lost = next_base != Some(at) && (end.was_whole || next_base.is_some());
-        let lost = end.damage.filter(|_| is_lost).map(|reason| Damage { from: at, to: at, reason });
-        if let Some(lost) = &lost {
+        let mut lost = end.damage.filter(|_| is_lost).map(|reason| Damage { from: at, to: at, reason });
+        if let Some(lost) = &mut lost {
+            if !self.is_synced && salvage::may_be_interrupted(&file, end.position, at)? {
+                lost.reason.push_str(INTERRUPTED);
+            }
             // Store the note before the cut, or a crash in between would forget the damage.
             self.offline_if_failed(lost.store(self.folder))?;
             if self.is_durable && length <= SMALL_SEGMENT_BYTES {
