@@ -487,7 +487,7 @@ fn tiering_ends_once_the_replica_of_a_dead_broker_is_moved_away() {
     produce(&cluster, "t", 0..100);
     json(&cluster, "tier sync");
     cluster.stop(3);
-    json(&cluster, "topic config set t remote.storage.enable=false remote.log.delete.on.disable=true --yes");
+    json(&cluster, "topic config set t remote.storage.enable=false remote.log.delete.on.disable=true");
     assert!(cli(&cluster, "doctor -o json").stdout().contains("move their replicas away"));
     cli(&cluster, "topic reassign t -r 1,2").assert_ok("topic reassign");
     cli(&cluster, "tier disable t").assert_ok("tier disable");

@@ -33,5 +33,5 @@ pub(super) async fn mark(cluster: &TierCluster, topic: TopicId, mut groups: BTre
     if former_readers.is_none() || !image.allows(Feature::Forks) || image.topic(topic).is_some() {
         return Ok(());
     }
-    cluster.parts.submit_one(Intent::from(HistoryChange { former_readers, ..HistoryChange::default() })).await
+    cluster.parts.submit(Intent::from(HistoryChange { former_readers, ..HistoryChange::default() })).await.map(drop)
 }
