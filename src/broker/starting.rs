@@ -46,7 +46,7 @@ use highwater_mirror::engine::Engine;
 use highwater_mirror::sync::context::SyncContext;
 use highwater_mirror::sync::copier::Copier;
 use highwater_platform::{clock, network, threads};
-use highwater_registry::Registry;
+use highwater_registry::{Registry, validation};
 use highwater_registry_api::server::{self as registry_api, ListenerParts};
 use highwater_replica::canary::report::Canary;
 use highwater_replica::config::ReplicaConfig;
@@ -188,11 +188,15 @@ impl StartedParts {
         );
         let _ =
             local_transactions.set(TransactionParts { coordinator: transactions.clone(), hanging: hanging.clone() });
+        let schemas = registry.clone();
         let shares = Shares::start(ShareParts {
             config: self.config.clone(),
             quorum: node.quorum.clone(),
             local_partitions: local_partitions.clone(),
             controller: channel.clone(),
+            fits_schemas: Arc::new(move |topic: &str, demands, batch: &[u8]| {
+                validation::accepts(&schemas.view(), topic, demands, batch)
+            }),
         });
         let _ = local_shares.set(shares.clone());
         let stop = self.ports_stop.subscribe();

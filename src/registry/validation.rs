@@ -52,6 +52,11 @@ pub fn weight(validation: Validation, batch: &[u8]) -> usize {
     }
 }
 
+/// Whether the topic would take this batch from a producer.
+pub fn accepts(view: &View, topic: &str, validation: Validation, batch: &[u8]) -> bool {
+    check(view, (topic, validation), batch, BATCH_BYTES_MAX, &mut Steps::for_bytes(0)).is_ok_and(|it| it.count == 0)
+}
+
 /// `steps` is shared by the batches of a request. Each record adds to it by its size.
 pub fn check(
     view: &View,

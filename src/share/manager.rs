@@ -6,7 +6,7 @@ use super::driver::{DISK_READS_MAX, Driver};
 use super::error::{SessionError, ShareError};
 use super::memory::{PARTITION_BYTES, Turns};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
-use super::redrive::Redriver;
+use super::redrive::{Redriver, SchemaCheck};
 use super::schedule::schedules::Schedules;
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
@@ -35,6 +35,7 @@ pub struct ShareParts {
     pub quorum: Quorum,
     pub local_partitions: LocalPartitions,
     pub controller: Arc<dyn ControllerChannel>,
+    pub fits_schemas: SchemaCheck,
 }
 
 /// A handle that is cheap to clone.
@@ -56,13 +57,13 @@ struct Manager {
 }
 
 impl Shares {
-    pub fn start(ShareParts { config, quorum, local_partitions, controller }: ShareParts) -> Shares {
+    pub fn start(ShareParts { config, quorum, local_partitions, controller, fits_schemas }: ShareParts) -> Shares {
         let defaults = ShareDefaults::of(&config.kafka);
         let states = StateClient::new(Arc::new(Peers::of(quorum.clone())));
         let peers = Arc::new(Peers::of(quorum.clone()));
         let schedules = Schedules::new(config.clone(), quorum.clone(), local_partitions.clone(), peers.clone());
         let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
-        let redriver = Redriver::new(config.clone(), peers);
+        let redriver = Redriver::new(config.clone(), peers, fits_schemas);
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max, pool(Share::Queues)));
         let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());

@@ -14,6 +14,7 @@ use super::types::KeyHash;
 use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
+use highwater_config::schemas::Validation;
 use highwater_ids::*;
 use highwater_metadata::access::acl::Operation;
 use highwater_metadata::access::principal::Principal;
@@ -49,6 +50,9 @@ const FETCH_BYTES: i32 = 1 << 20;
 const STEPS_MAX: usize = 8;
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
+/// Tells whether a batch passes the named topic's schema validation. It may block.
+pub(crate) type SchemaCheck = Arc<dyn Fn(&str, Validation, &[u8]) -> bool + Send + Sync>;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StepError {
     #[error("{principal} may not {operation:?} {resource}; grant that, or cancel the redrive")]
@@ -64,6 +68,11 @@ pub(crate) enum StepError {
          the redrive, and send the copy elsewhere with --to TOPIC --max 1"
     )]
     Outdated(Arc<str>, Offset),
+    #[error(
+        "the schema validation of topic {0} refuses the copy of its deleted record at offset {1}; turn the validation \
+         off meanwhile, or cancel the redrive, and send the copy elsewhere with --to TOPIC --max 1"
+    )]
+    Invalid(Arc<str>, Offset),
     #[error(
         "highwater.share.deferred.max records of a partition wait for a delivery; the redrive waits for the workers"
     )]
@@ -95,17 +104,19 @@ pub(crate) struct Redriver {
     node: Arc<NodeConfig>,
     peers: Arc<Peers>,
     authorizer: Option<Authorizer>,
+    fits_schemas: SchemaCheck,
     steps: Semaphore,
     memory: Portion,
 }
 
 impl Redriver {
-    pub(crate) fn new(node: Arc<NodeConfig>, peers: Arc<Peers>) -> Redriver {
+    pub(crate) fn new(node: Arc<NodeConfig>, peers: Arc<Peers>, fits_schemas: SchemaCheck) -> Redriver {
         let authorizer = AclSettings::of(&node).map(Authorizer::new);
         Redriver {
             node,
             peers,
             authorizer,
+            fits_schemas,
             steps: Semaphore::new(STEPS_MAX),
             memory: Portion::of(Share::QueueCache, 4),
         }
@@ -183,6 +194,10 @@ impl Redriver {
                 Some(*sum)
             });
             let copies = sizes.position(|sum| sum > config.max_message_bytes as usize).unwrap_or(copies).max(1);
+            let copies = self.count_valid(topic, config.schemas, &letters[..copies]).await?;
+            if copies == 0 {
+                return Err(StepError::Invalid(topic.clone(), letters[0].offset));
+            }
             let places = letters[..copies].iter().map(|letter| letter.at);
             progress.copies = Some(series.next(progress.copies.as_ref(), share.source.id, places));
             (progress.copies_source, progress.copied) = (Some(key_of(partition)), progress.copied + copies as u64);
@@ -261,6 +276,23 @@ impl Redriver {
         let (kind, name) = resource.type_and_name();
         let resource = format!("{} {name}", format!("{kind:?}").to_lowercase());
         is_allowed.then_some(()).ok_or(StepError::Denied { principal: job.principal.clone(), operation, resource })
+    }
+
+    /// Counts the first letters whose copies fit the topic's schemas. The append checks no transfer, because a stored
+    /// step has used its letters, and cannot be cancelled.
+    async fn count_valid(&self, topic: &str, demands: Validation, letters: &[Letter]) -> Result<usize, ShareError> {
+        if !demands.is_on() {
+            return Ok(letters.len());
+        }
+        let (topic, fits_schemas) = (topic.to_string(), self.fits_schemas.clone());
+        let copies = Vec::from_iter(letters.iter().map(|letter| letter.copy.clone()));
+        let is_valid = move |copy: &Payload| {
+            let mut batch = BatchBuilder::new();
+            batch.append(0, copy.key.as_deref(), copy.value.as_deref(), &[]);
+            batch.build().is_ok_and(|batch| fits_schemas(&topic, demands, &batch))
+        };
+        let count = move || copies.into_iter().take_while(is_valid).count();
+        threads::spawn_blocking(count).await.map_err(|_| ShareError::Unloaded)
     }
 
     /// Appends the copies of a stored step. It also ends a step of a job that was cancelled, because its letters are

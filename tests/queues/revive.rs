@@ -92,6 +92,26 @@ fn a_letter_whose_record_was_compacted_away_stops_the_job_and_stays_unused() {
 }
 
 #[test]
+fn a_job_waits_at_a_copy_that_fails_validation() {
+    let cluster = with_dead_records("revive-invalid", 1, COPY, 1);
+    run(&cluster, "echo plain:2 | highwater produce jobs -k :");
+    take(&cluster, 1, "reject");
+    wait_for_letters(&cluster, "workers", 2);
+    run(&cluster, "highwater topic config set jobs highwater.key.schema.validation=id");
+    run(&cluster, "highwater topic purge jobs --partition 0 --before-offset 2 --yes");
+    let mut command = Command::new(HIGHWATER);
+    command.args(["group", "redrive", "workers", "--revive", "--execute", "--bootstrap", &cluster.bootstrap()]);
+    let mut command = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the command starts");
+    wait_described(&cluster, "workers", "the job waits", |group| {
+        group["redrive"]["problem"].as_str().is_some_and(|problem| problem.contains("schema validation"))
+    });
+    assert_eq!(records(&cluster, "jobs -b --until-end").len(), 1, "only the copy without a key is valid");
+    run(&cluster, "highwater topic config set jobs highwater.key.schema.validation=off");
+    assert!(command.wait().expect("the command ends").success());
+    assert_eq!(take(&cluster, 2, "accept"), ["1", "2"]);
+}
+
+#[test]
 fn a_job_outlives_its_command_and_its_nodes_and_can_be_cancelled() {
     // The limit is set first, because a leader without fetches follows a changed config only within a second.
     let cluster = with_dead_records("revive-job", 3, "highwater.share.deferred.max=600", 1_500);
