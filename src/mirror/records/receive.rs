@@ -215,6 +215,10 @@ impl Receiver<'_> {
                 if first.base_offset != ours.base_offset || !keys.is_in_doubt() {
                     keys.doubt(self.status.log_end, clock::now());
                 }
+                // The source's new leader may lack records that an earlier comparison has found.
+                if self.cursor.source_epoch != self.cursor.compared_epoch {
+                    keys.forget_proof(clock::now() + INHERITED_DOUBT_PAUSE);
+                }
             }
             // The source's log may start inside a batch, and a log holds only whole ones.
             Phase::Skipping { from } => {

@@ -19,6 +19,8 @@ pub(crate) struct KeySchedule {
     /// Comparisons are numbered from 1. These are the last one that began, and the last one that was requested.
     begun: u32,
     requested: u32,
+    /// The comparisons up to this one prove nothing, because they may have read a former leader of the source.
+    outdated: u32,
     is_running: bool,
     last: Option<(u32, Result<KeyTally, String>)>,
     /// A promotion has had to wait for the comparison.
@@ -28,6 +30,14 @@ pub(crate) struct KeySchedule {
 impl KeySchedule {
     pub(crate) fn doubt(&mut self, end: Offset, due: Instant) {
         (self.doubted_end, self.due) = (end, Some(due));
+    }
+
+    /// Forgets all comparisons so far, including a running one. A doubt that is still open keeps its time.
+    pub(crate) fn forget_proof(&mut self, due: Instant) {
+        if !self.is_in_doubt() {
+            self.due = Some(due);
+        }
+        (self.proven_end, self.outdated) = (Offset::ZERO, self.begun);
     }
 
     pub(crate) fn is_in_doubt(&self) -> bool {
@@ -75,6 +85,7 @@ impl KeySchedule {
     /// Takes the end of the compared records with their tally.
     pub(crate) fn finish(&mut self, outcome: Result<(Offset, KeyTally), String>, now: Instant) {
         match &outcome {
+            Ok((_, tally)) if tally.first_difference.is_none() && self.begun == self.outdated => {}
             Ok((end, tally)) if tally.first_difference.is_none() => self.proven_end = *end,
             Ok((end, _)) => {
                 (self.doubted_end, self.proven_end) = (self.doubted_end.max(*end), Offset::ZERO);
@@ -93,5 +104,29 @@ impl KeySchedule {
             _ => "the link compares the keys of this compacted partition with the source's; a promotion waits for that"
                 .into(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_platform::clock;
+
+    #[test]
+    fn a_promotion_waits_for_a_comparison_with_the_new_leader_of_the_source() {
+        let (mut keys, end, now) = (KeySchedule::default(), Offset(9), clock::now());
+        let (equal, later) = (Ok((end, KeyTally::default())), now + Duration::from_secs(60));
+        keys.doubt(end, now);
+        assert!(keys.begin(Some(end), false, now));
+        keys.forget_proof(later);
+        keys.finish(equal.clone(), now);
+        assert!(keys.begin(Some(end), false, now), "the first comparison began too early");
+        keys.finish(equal, now);
+        assert!(!keys.holds_promotion());
+
+        keys.forget_proof(later);
+        assert!(!keys.begin(Some(end), false, now), "an election alone starts no comparison at once");
+        assert!(keys.holds_promotion());
+        assert!(keys.begin(Some(end), false, now));
     }
 }
