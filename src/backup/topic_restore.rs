@@ -5,6 +5,7 @@
 //! ```
 
 mod history;
+mod letters;
 mod objects;
 mod readers;
 
@@ -71,6 +72,7 @@ pub(crate) async fn run(
         summary.warnings.extend(history::warnings(bucket, &source, saved).await);
     }
     summary.warnings.extend((!cluster.parts.image().allows(Feature::Forks)).then(|| readers::UNMARKED.to_string()));
+    summary.warnings.extend(letters::warning(&cluster.parts.image(), &source.checkpoint.contents, &saved.name));
     let new = Hold { checkpoint: source.number, source: saved.id, target: TopicId(random::uuid()), is_copied: false };
     let hold = begun.filter(|begun| (begun.checkpoint, begun.source) == (new.checkpoint, new.source)).unwrap_or(new);
     let is_schedule = schedule::target_in(|name| saved.configs.get(name)).is_some();
