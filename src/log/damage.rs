@@ -9,8 +9,8 @@ use std::path::Path;
 pub(super) const DAMAGE_FILE: &str = "damage";
 /// Begins the reason of damage that is a bad sector.
 pub(super) const UNREADABLE: &str = "the disk cannot read";
-/// Ends the reason of a cut that an interrupted write explains.
-pub(super) const INTERRUPTED: &str = "; a crash may have kept later writes without this one";
+/// The optional last line of a note. Older releases read no further than the reason.
+const INTERRUPTED_LINE: &str = "interrupted";
 
 /// A range of offsets whose bytes differ from those that were appended. Invariant: `from` ≤ `to`. They are equal only
 /// where recovery has cut the log.
@@ -23,17 +23,18 @@ pub struct Damage {
     /// knows.
     pub to: Offset,
     pub reason: String,
+    /// A crash alone explains this cut. No synced record is lost then.
+    pub may_be_interrupted_write: bool,
 }
 
 impl Damage {
+    pub fn new(from: Offset, to: Offset, reason: String) -> Damage {
+        Damage { from, to, reason, may_be_interrupted_write: false }
+    }
+
     /// Whether recovery has cut the log there already. Then the records above are gone from this copy.
     pub fn is_cut(&self) -> bool {
         self.from == self.to
-    }
-
-    /// Whether a crash alone explains this cut. No synced record is lost then.
-    pub fn may_be_interrupted_write(&self) -> bool {
-        self.reason.ends_with(INTERRUPTED)
     }
 
     /// A log remembers only the damage with the lowest rank. A cut comes first, because nothing else tells of it. A read
@@ -54,7 +55,8 @@ impl Damage {
 
     fn encode(&self) -> String {
         let reason = self.reason.replace('\n', " ");
-        format!("0\nfrom {}\nto {}\n{reason}\n", self.from, self.to)
+        let note = format!("0\nfrom {}\nto {}\n{reason}\n", self.from, self.to);
+        if self.may_be_interrupted_write { format!("{note}{INTERRUPTED_LINE}\n") } else { note }
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Damage> {
@@ -65,7 +67,8 @@ impl Damage {
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ')?.parse::<i64>().ok();
         let (from, to) = (Offset(field("from")?), Offset(field("to")?));
         let reason = lines.next()?.to_string();
-        (Offset::ZERO <= from && from <= to).then_some(Damage { from, to, reason })
+        let may_be_interrupted_write = lines.next() == Some(INTERRUPTED_LINE);
+        (Offset::ZERO <= from && from <= to).then_some(Damage { from, to, reason, may_be_interrupted_write })
     }
 
     /// Loads the note of an earlier run. A note that is itself damaged is ignored, because a scrub finds the damage
@@ -85,7 +88,7 @@ impl Damage {
             return Ok(());
         }
         let (end, reason) = (Offset(i64::MAX), format!("the newest records may be lost, because {cause}"));
-        Damage { from: end, to: end, reason }.store(folder)
+        Damage::new(end, end, reason).store(folder)
     }
 
     /// As [`Damage::note_lost_end`], for an error that a segment still held from an earlier run.
@@ -105,8 +108,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_note_remembers_an_interrupted_write() {
+        let cut = Damage { may_be_interrupted_write: true, ..Damage::new(Offset(7), Offset(7), "zeros".into()) };
+        assert_eq!(Damage::decode(cut.encode().as_bytes()), Some(cut));
+    }
+
+    #[test]
     fn a_note_round_trips_and_a_torn_one_is_none() {
-        let damage = Damage { from: Offset(7), to: Offset(9), reason: "the CRC\ndoes not match".into() };
+        let damage = Damage::new(Offset(7), Offset(9), "the CRC\ndoes not match".into());
         let text = damage.encode();
         assert_eq!(Damage::decode(text.as_bytes()), Some(Damage { reason: "the CRC does not match".into(), ..damage }));
         for cut in 0..text.len() {

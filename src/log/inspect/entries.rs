@@ -125,7 +125,7 @@ pub(super) fn decode(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String>
             new.chain(old.iter().map(|base| entry("old".to_string(), base))).collect()
         }
         FileKind::DamageNote => {
-            let Damage { from, to, reason } = Damage::decode(bytes).ok_or_else(torn)?;
+            let Damage { from, to, reason, .. } = Damage::decode(bytes).ok_or_else(torn)?;
             vec![vec![number("from", from.0), number("to", to.0), text("reason", reason)]]
         }
         FileKind::HighWatermarks => {

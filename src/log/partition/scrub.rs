@@ -169,7 +169,7 @@ impl SegmentCheck<'_> {
                     if after == size && reason.starts_with(UNREADABLE) {
                         (to, after) = self.behind_bad_sector(&mut window, position, next)?.unwrap_or((to, after));
                     }
-                    return Ok(CheckEnd::Damage(Damage { from: next, to, reason }, after));
+                    return Ok(CheckEnd::Damage(Damage::new(next, to, reason), after));
                 }
             }
         }
@@ -183,7 +183,7 @@ impl SegmentCheck<'_> {
             return CheckEnd::Until(size, end);
         }
         let reason = format!("a segment ends at offset {next}, but the next one begins at {end}");
-        CheckEnd::Damage(Damage { from: next, to: end, reason }, size)
+        CheckEnd::Damage(Damage::new(next, end, reason), size)
     }
 
     /// Returns the place of the batch behind the one that ends at `next`.

@@ -114,11 +114,11 @@ impl Partition {
             // The stored high watermark is some seconds old, so records above it may be acknowledged too. But an
             // ordinary power cut must make no fork, because jobs with transactions would then repeat records.
             state.integrity.has_lost_end =
-                end < known || cut.is_some_and(|it| it.from == end && !it.may_be_interrupted_write());
+                end < known || cut.is_some_and(|it| it.from == end && !it.may_be_interrupted_write);
             if end < known && cut.is_none() {
                 simulated::reached("log ends below its high watermark");
                 let reason = format!("the log ends at {end}, below the high watermark {known} known before the stop");
-                log.note_damage(Damage { from: end, to: end, reason });
+                log.note_damage(Damage::new(end, end, reason));
             }
             let Some(damage) = log.damage() else { return };
             logging::error!(

@@ -165,7 +165,7 @@ impl Partition {
                     // The leader epoch of a batch is not covered by its CRC, so only the current leader shows that it is
                     // wrong. The range is noted for truncation and not for filling, because the epochs that this log
                     // remembers are wrong too.
-                    self.note_damage(state, Damage { from, to: from, reason: reason.clone() }, actions);
+                    self.note_damage(state, Damage::new(from, from, reason.clone()), actions);
                 }
                 return Err(FollowError::Damaged(TruncateError::Damaged { damaged_from: from, reason }));
             }

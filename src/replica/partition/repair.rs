@@ -71,7 +71,7 @@ impl Repair<'_> {
                         "records on this disk are damaged: another replica must lead, and this one fetches them from \
                          it; check the disk"
                     );
-                    log.note_damage(Damage { from, to: from, reason });
+                    log.note_damage(Damage::new(from, from, reason));
                 }
                 integrity.on_damage(newest, actions);
                 return false;

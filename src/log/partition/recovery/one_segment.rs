@@ -1,7 +1,7 @@
 //! Checks the batches of one segment, and saves or cuts off the damaged ones.
 
 use super::steps::Recovery;
-use crate::damage::{Damage, INTERRUPTED};
+use crate::damage::Damage;
 use crate::disk::folder::shared_sync::SMALL_SEGMENT_BYTES;
 use crate::partition::epochs::Epochs;
 use crate::partition::producer_snapshot;
@@ -79,7 +79,7 @@ impl Recovery<'_> {
                 }
                 Salvage::StepOver(header) => {
                     take(epochs, &header, position)?;
-                    kept.get_or_insert(Damage { from: next, to: header.end_offset(), reason });
+                    kept.get_or_insert(Damage::new(next, header.end_offset(), reason));
                     (position, next) = (position + header.size() as u64, header.end_offset());
                 }
                 Salvage::Cut => break end,
@@ -102,10 +102,11 @@ impl Recovery<'_> {
         let at = end.next_offset;
         // Nothing is lost if the next segment begins exactly where the good batches end.
         let is_lost = next_base != Some(at) && (end.was_whole || next_base.is_some());
-        let mut lost = end.damage.filter(|_| is_lost).map(|reason| Damage { from: at, to: at, reason });
+        let mut lost = end.damage.filter(|_| is_lost).map(|reason| Damage::new(at, at, reason));
         if let Some(lost) = &mut lost {
             if !self.is_synced && salvage::may_be_interrupted(&file, end.position, at)? {
-                lost.reason.push_str(INTERRUPTED);
+                lost.may_be_interrupted_write = true;
+                lost.reason.push_str("; a crash may have kept later writes without this one");
             }
             // Store the note before the cut, or a crash in between would forget the damage.
             self.offline_if_failed(lost.store(self.folder))?;

@@ -58,7 +58,7 @@ fn a_mark_that_was_collected_before_a_cut_is_not_stored_after_it() {
 fn the_mark_of_lost_records_stays_until_the_loss_is_forgotten() {
     let (_data, folder) = new_folder(false);
     let mut log = log_with_mark(&folder, 50);
-    log.note_damage(Damage { from: Offset(30), to: Offset(30), reason: "lost".into() });
+    log.note_damage(Damage::new(Offset(30), Offset(30), "lost".into()));
     assert_eq!(stored(&folder), [50, 50]);
     log.forget_damage();
     assert_eq!(stored(&folder), [30, 50]);
@@ -78,7 +78,7 @@ fn a_log_without_segments_keeps_its_note_of_a_loss() {
     let (_data, folder) = new_folder(false);
     let mut log = open(&folder, config());
     disk::create_dir_all(&log.folder).unwrap();
-    log.note_damage(Damage { from: Offset::ZERO, to: Offset::ZERO, reason: "lost".into() });
+    log.note_damage(Damage::new(Offset::ZERO, Offset::ZERO, "lost".into()));
     drop(log);
     assert_eq!(open(&folder, config()).damage().map(|damage| damage.reason.as_str()), Some("lost"));
 }

@@ -38,7 +38,7 @@ async fn a_stopped_partition_with_unreported_damage_does_not_delay_readiness() {
 #[test]
 fn an_image_from_before_the_restart_does_not_clear_a_loss() {
     let one = Replica::new(1, Durability::PageCache);
-    let lost = Damage { from: Offset(0), to: Offset(0), reason: "recovery cut it".to_string() };
+    let lost = Damage::new(Offset(0), Offset(0), "recovery cut it".to_string());
     one.partition.state.lock().log.as_mut().unwrap().note_damage(lost);
     one.show(&image(1, &[1, 2, 3], 1, 1, None));
     assert_eq!(one.node.gauges.damaged(), 1, "the loss must still be reported to the controller");
@@ -56,7 +56,7 @@ async fn damage_that_was_deleted_is_not_reported_any_more() {
     for follower in [&two, &three] {
         follower.catch_up(&one).await;
     }
-    let damage = Damage { from: Offset(0), to: Offset(1), reason: "a flipped bit".to_string() };
+    let damage = Damage::new(Offset(0), Offset(1), "a flipped bit".to_string());
     one.partition.update(|state, actions| one.partition.note_damage(state, damage, actions));
     assert_eq!(one.node.gauges.damaged(), 1);
     assert_eq!(one.partition.delete_records(Offset(1)).unwrap(), Offset(1));
@@ -142,7 +142,7 @@ fn a_lost_end_is_a_fork_above_the_stored_high_watermark_and_beside_other_damage(
         let one = Replica::new(1, Durability::PageCache);
         one.show(&image(1, &[1], 0, 0, None));
         one.partition.append(&batch(&["a"]), 1).unwrap();
-        let found = Damage { from: Offset(from), to: Offset(1), reason: "a recovery found it".to_string() };
+        let found = Damage::new(Offset(from), Offset(1), "a recovery found it".to_string());
         one.partition.state.lock().log.as_mut().unwrap().note_damage(found);
         one.partition.note_damage_at_opening(Offset(known));
         assert_eq!(one.partition.fork_of_lost_end(LeaderEpoch(1)).map(|fork| fork.end), Some(1));
