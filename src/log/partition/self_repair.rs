@@ -17,6 +17,8 @@ use std::ops::Range;
 
 /// The key of the control record that stands for lost records: version 0, and a type that Kafka does not use.
 const BLANK_KEY: [u8; 4] = [0, 0, 0x7f, 0x7f];
+/// The bytes of that record without its value and its two lengths.
+const BLANK_FIELDS_BYTES: usize = 5 + BLANK_KEY.len();
 /// The largest damage that is blanked, because its batch is built in memory.
 const BLANK_BYTES_MAX: u64 = 2 << 20;
 
@@ -123,20 +125,40 @@ fn blank(offsets: &Range<Offset>, epoch: LeaderEpoch, size: usize) -> Option<Byt
     if size == HEADER_BYTES {
         return Some(without_records(&BatchHeader { last_offset_delta, ..empty_batch(offsets.start, epoch).0 }));
     }
-    // Both lengths take four bytes whatever their values are, so that the batch can have any size from that of a marker.
-    let length =
-        |bytes: usize| [0, 7, 14, 21].map(|shift| ((2 * bytes) >> shift) as u8 | if shift < 21 { 0x80 } else { 0 });
-    let value_bytes = size.checked_sub(MARKER_BYTES)?;
+    // Both lengths have a fixed width, because the shortest varints would leave out some sizes.
+    let width: usize = if size < MARKER_BYTES { 1 } else { 4 };
+    let length = |bytes: usize| -> Vec<u8> {
+        (0..width).map(|at| ((2 * bytes) >> (7 * at)) as u8 | if at + 1 < width { 0x80 } else { 0 }).collect()
+    };
+    let value_bytes = size.checked_sub(HEADER_BYTES + BLANK_FIELDS_BYTES + 2 * width)?;
+    let (record_length, value_length) = (length(size - HEADER_BYTES - width), length(value_bytes));
     let mut builder = BatchBuilder::new().base_offset(offsets.start).leader_epoch(epoch).control();
     builder.append(-1, Some(&BLANK_KEY), None, &[]);
     let header = BatchHeader::parse(&builder.build().ok()?).ok()?;
     let header = BatchHeader { batch_length: i32::try_from(size - LENGTH_OVERHEAD).ok()?, last_offset_delta, ..header };
     // No attributes, no deltas of time and offset, and the length of the key.
     let fields = [0, 0, 0, 2 * BLANK_KEY.len() as u8];
-    let mut bytes =
-        [&header.encode()[..], &length(value_bytes + 13), &fields, &BLANK_KEY, &length(value_bytes)].concat();
+    let mut bytes = [&header.encode()[..], &record_length[..], &fields, &BLANK_KEY, &value_length[..]].concat();
     bytes.resize(size, 0);
     let header = BatchHeader { crc: compute_crc(&bytes), ..header };
     bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
     Some(bytes.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_records::control::decode_batch;
+    use highwater_records::validate::ValidBatches;
+
+    #[test]
+    fn a_blank_has_any_size_that_holds_a_control_key() {
+        let of_size = |size| blank(&(Offset(3)..Offset(5)), LeaderEpoch(1), size);
+        assert_eq!(of_size(71), None);
+        for size in (72..300).chain([BLANK_BYTES_MAX as usize]) {
+            let bytes = of_size(size).unwrap();
+            assert_eq!((bytes.len(), decode_batch(&bytes, 0).unwrap()), (size, None));
+            ValidBatches::from_leader(bytes).unwrap();
+        }
+    }
 }
