@@ -82,6 +82,13 @@ impl Repair<'_> {
                  and are served; check the disk"
             );
             let former = former_epoch(epoch, log.epoch_at(from + -1).unwrap_or(LeaderEpoch(0))..newest);
+            if former.is_none() && lacks_fork && integrity.is_replicated {
+                // Replicas with the true epoch must truncate below their high watermarks, which only a fork allows. The
+                // note asks for one. It comes first, because a start cannot see the damage once it is overwritten.
+                let end = log.log_end();
+                log.note_damage(Damage::new(end, end, reason));
+                integrity.has_lost_end = true;
+            }
             if let Err(error) = log.lower_leader_epochs_to(former.unwrap_or(newest)) {
                 logging::error!(
                     ?partition, %error,

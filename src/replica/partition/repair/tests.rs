@@ -166,3 +166,19 @@ fn a_last_copy_that_is_elected_before_it_opens_leads_only_after_a_fork() {
     };
     assert_eq!([true, false].map(leads), [Some(false), Some(true)]);
 }
+
+#[test]
+fn an_epoch_that_cannot_be_restored_makes_a_fork_behind_its_records() {
+    for (damaged, fork) in [(0x40, None), (0x5a_5a00, Some((2, 1)))] {
+        let one = Replica::new(1, Durability::PageCache);
+        one.show(&image(1, &[1], 0, 0, None));
+        one.partition.append(&batch(&["a"]), 1).unwrap();
+        let leads = one.partition.update(|state, actions| {
+            let log = state.log.as_mut().unwrap();
+            log.append_as_leader(&batch(&["b"]), LeaderEpoch(damaged), clock::wall_ms()).unwrap();
+            state.repair(&"t", actions, |it| it.prepare_to_lead(LeaderEpoch(1), true))
+        });
+        assert_eq!(leads, Some(fork.is_none()));
+        assert_eq!(one.partition.fork_of_lost_end(LeaderEpoch(1)).map(|it| (it.end, it.last_epoch)), fork);
+    }
+}

@@ -20,6 +20,8 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Integrity {
     copy_status: CopyStatus,
+    /// The partition has other replicas, eligible or not.
+    pub is_replicated: bool,
     /// The leader epoch in which the damage was noted. In later epochs this copy sends only fetches that fill the
     /// damage.
     noted_in: LeaderEpoch,
@@ -27,7 +29,7 @@ pub(crate) struct Integrity {
     awaited: Option<Vec<BrokerId>>,
     /// The followers whose fetches have shown that they lack the damaged records too.
     lacking: Vec<BrokerId>,
-    /// This start has found that the log may lack acknowledged records. Valid while its cut is noted.
+    /// This start has found that the log may lack acknowledged records, or their epoch. Valid while its cut is noted.
     pub has_lost_end: bool,
     /// Keeps the node from becoming ready until the first report is answered, or this partition ends here.
     holds_ready: Option<ReadyHold>,
@@ -48,6 +50,7 @@ enum WholeCheck {
 
 impl Integrity {
     pub(crate) fn show(&mut self, view: &PartitionImage, me: BrokerId) {
+        self.is_replicated = view.replicas.len() > 1;
         self.copy_status = CopyStatus {
             is_trusted: view.isr.contains(&me) || view.elr.contains(&me),
             has_other_leader: view.leader.is_some_and(|leader| leader != me),
