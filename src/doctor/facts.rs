@@ -11,9 +11,6 @@ use highwater_proto::admin::{DirectoryFacts, NodeFacts, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A node's `tier_problem` begins with these words if that problem keeps partitions from being served.
-pub(crate) const TIER_OUTAGE: &str = "no leader serves";
-
 #[derive(Default)]
 pub(crate) struct Facts {
     /// The node that examines, and its clock.

@@ -1,7 +1,6 @@
 //! Gathers the facts that only this node knows.
 
 use super::stalls::StallWatch;
-use crate::facts::TIER_OUTAGE;
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::log_folders;
 use highwater_admin_context::parts::{AdminParts, LocalShares, LocalTransactions};
@@ -99,7 +98,7 @@ impl LocalNode {
         });
         let (hanging_count, hanging) = self.hanging(thorough).await;
         let facts = reading.await.ok()?;
-        let failure = self.tier.failure().filter(|_| !facts.tier_problem.starts_with(TIER_OUTAGE));
+        let failure = self.tier.failure().filter(|_| !facts.has_tier_outage);
         let (tier_problem, has_tier_damage) =
             (failure.unwrap_or_else(|| facts.tier_problem.clone()), self.tier.has_recent_damage());
         Some(NodeFacts { hanging_count, hanging, tier_problem, has_tier_damage, now_ms: clock::wall_ms(), ..facts })
@@ -135,7 +134,7 @@ impl LocalNode {
             .iter()
             .filter_map(|one| one.tier_outage().map(|why| (format!("{}-{}", one.topic, one.id.partition), why)))
             .unzip();
-        let outage = reasons.first().map(|why| format!("{TIER_OUTAGE} {}: {why}", first_listed(unserved, 5)));
+        let outage = reasons.first().map(|why| format!("no leader serves {}: {why}", first_listed(unserved, 5)));
         let queues = self.shares.get().map(|shares| shares.statistics(None)).unwrap_or_default();
         let blocked_queues = queues.iter().filter(|led| led.dead_letter_error.is_some());
         let mut held: Vec<_> = queues
@@ -163,6 +162,7 @@ impl LocalNode {
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
             replicas_without_head: without_head.take(100).collect(),
+            has_tier_outage: outage.is_some(),
             tier_problem: outage.or(failing_upload).unwrap_or_default(),
             stalled_groups: self.stalls.stalled(),
             link_problems: self.link_problems(),

@@ -390,7 +390,10 @@ fn memory_findings_name_the_share_and_the_client() {
 
 #[test]
 fn a_failing_bucket_is_critical_if_an_elected_replica_waits_for_it() {
-    let outage = format!("{} orders-0: the store is down", crate::facts::TIER_OUTAGE);
-    assert_finds(|facts| node(facts).tier_problem = outage, &[("tiered-storage", Critical, "orders-0")]);
+    let outage = |facts: &mut Facts| {
+        node(facts).tier_problem = "orders-0 waits for the store".into();
+        node(facts).has_tier_outage = true;
+    };
+    assert_finds(outage, &[("tiered-storage", Critical, "orders-0")]);
     assert_finds(|facts| node(facts).tier_problem = "it is down".into(), &[("tiered-storage", Warning, "node 2")]);
 }

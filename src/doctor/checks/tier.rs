@@ -1,6 +1,6 @@
 //! Checks that every node can use the bucket of tiered storage, and that replicas are whole without it.
 
-use crate::facts::{Facts, TIER_OUTAGE};
+use crate::facts::Facts;
 use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::{Critical, Warning};
 use highwater_text::words::{first_listed, named};
@@ -10,7 +10,7 @@ const NAMED_MAX: usize = 5;
 pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     let failing = facts.of_nodes().filter(|node| !node.tier_problem.is_empty());
-    let (outages, blocked): (Vec<_>, Vec<_>) = failing.partition(|node| node.tier_problem.starts_with(TIER_OUTAGE));
+    let (outages, blocked): (Vec<_>, Vec<_>) = failing.partition(|node| node.has_tier_outage);
     for node in outages {
         findings.push(
             Finding::new(Critical, format!("On node {}, {}.", node.node, node.tier_problem))
