@@ -1,6 +1,6 @@
 //! Gathers the report from all brokers and the bucket, and ends the hold.
 
-use super::garbage;
+use super::garbage::{self, CheckpointScan};
 use super::node::{self, NAMED_GROUPS_MAX};
 use crate::cluster::TierCluster;
 use highwater_admin_context::errors::Reply;
@@ -18,22 +18,26 @@ use highwater_text::words::named;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 /// The time for the brokers, and for the bucket. It is shorter than the deadline of a call from the command line.
 const REPORT_WAIT: Duration = Duration::from_secs(12);
 
-pub struct HoldService(TierCluster);
+pub struct HoldService {
+    cluster: TierCluster,
+    scan: Mutex<CheckpointScan>,
+}
 
 impl Hold for HoldService {
     async fn describe(&self, request: Request<DescribeHoldRequest>) -> Reply<HoldReport> {
-        let image = self.0.parts.current_image().await?;
+        let image = self.cluster.parts.current_image().await?;
         self.report(&image, request.into_inner().topics).await.map(Response::new)
     }
 
     async fn release(&self, request: Request<ReleaseHoldRequest>) -> Reply<HoldReport> {
         let ReleaseHoldRequest { topics, since_ms, allow_unknown } = request.into_inner();
-        let image = self.0.parts.proven_image().await?;
+        let image = self.cluster.parts.proven_image().await?;
         if image.tiers.bucket.is_restoring() {
             return Err(refused("a restore is not complete; run `highwater cluster restore` again"));
         }
@@ -47,7 +51,10 @@ impl Hold for HoldService {
         }
         // The cluster's part ends last, so the older checkpoints outlast an interruption.
         for parts in parts.rchunks(PARTS_PER_CHANGE) {
-            self.0.parts.submit(Intent::EndHold(parts.to_vec())).await?;
+            self.cluster.parts.submit(Intent::EndHold(parts.to_vec())).await?;
+        }
+        if parts.contains(&HoldPart::Cluster) {
+            *self.scan.lock().await = CheckpointScan::default();
         }
         if !parts.is_empty() {
             let records: u64 = report.topics.iter().map(|topic| topic.expired_records).sum();
@@ -57,17 +64,17 @@ impl Hold for HoldService {
     }
 
     async fn describe_node(&self, request: Request<DescribeHoldRequest>) -> Reply<HoldReport> {
-        node::describe(&self.0, request.into_inner()).await.map(Response::new)
+        node::describe(&self.cluster, request.into_inner()).await.map(Response::new)
     }
 }
 
 impl HoldService {
     pub fn new(parts: Arc<AdminParts>) -> HoldService {
-        HoldService(TierCluster::new(parts))
+        HoldService { cluster: TierCluster::new(parts), scan: Mutex::default() }
     }
 
     async fn report(&self, image: &Image, topics: Vec<String>) -> Result<HoldReport, Status> {
-        let (cluster, parts) = (&self.0, node::selected(image, &topics)?);
+        let (cluster, parts) = (&self.cluster, node::selected(image, &topics)?);
         let Some(since_ms) = parts.iter().map(|(_, since_ms)| *since_ms).max() else {
             return Ok(HoldReport::default());
         };
@@ -79,7 +86,11 @@ impl HoldService {
         let asking =
             cluster.parts.nodes.ask_all(requests, rpc::hold::DESCRIBE_NODE, CallTerms::wait(REPORT_WAIT), here);
         let reading = async {
-            if is_whole { garbage::describe(cluster, image, REPORT_WAIT).await } else { HoldReport::default() }
+            if is_whole {
+                garbage::describe(cluster, &self.scan, image, REPORT_WAIT).await
+            } else {
+                HoldReport::default()
+            }
         };
         let (responses, mut report) = tokio::join!(asking, reading);
 
