@@ -7,4 +7,5 @@
 
 mod changes;
 pub mod inherited;
+pub(crate) mod partitions;
 pub mod plan;

@@ -1,6 +1,7 @@
 //! Plans the changes that rebuild a checkpoint in a new cluster. Each may be repeated, so an interrupted restore can run
 //! again from its beginning.
 
+use crate::adoption::partitions::{REVISION_DISTANCE, last_epoch, with_raised_revision};
 use crate::placement::{self, PlacementError};
 use highwater_ids::*;
 use highwater_metadata::bucket_change::{RestoredPartition, RestoredPartitions};
@@ -14,9 +15,6 @@ use std::ops::Range;
 /// Clients ignore metadata with a lower leader epoch than one that they have seen, and the old cluster may have held
 /// elections after its last checkpoint.
 const EPOCH_DISTANCE: i32 = 10_000;
-/// The old cluster may have uploaded after its last checkpoint. Its objects then lie below the revision, and so are
-/// collected as garbage.
-pub(crate) const REVISION_DISTANCE: u64 = 1_000_000;
 /// With a hundred replicas each, these still fit into one command.
 const PARTITIONS_PER_COMMAND: usize = 250;
 
@@ -77,12 +75,8 @@ pub fn partitions(
 }
 
 fn restored(saved: &SavedPartition, replicas: Vec<BrokerId>) -> RestoredPartition {
-    let uploaded_epoch = saved.tiered.and_then(|tiered| tiered.stored).map(|stored| stored.last_epoch);
-    let last_epoch = saved.leader_epoch.max(uploaded_epoch.unwrap_or_default());
-    let raised =
-        |old: TieredPartition| TieredPartition { revision: old.revision.saturating_add(REVISION_DISTANCE), ..old };
-    let leader_epoch = LeaderEpoch(last_epoch.0.saturating_add(EPOCH_DISTANCE));
-    RestoredPartition { replicas, leader_epoch, tiered: saved.tiered.map(raised) }
+    let leader_epoch = LeaderEpoch(last_epoch(saved).0.saturating_add(EPOCH_DISTANCE));
+    RestoredPartition { replicas, leader_epoch, tiered: saved.tiered.map(with_raised_revision) }
 }
 
 /// Returns the revisions that the restore of `saved` skips. The old cluster may have written other records in them.

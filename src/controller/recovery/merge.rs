@@ -2,14 +2,13 @@
 
 use super::bucket::{BucketView, SavedState};
 use super::topics;
+use crate::adoption::partitions::with_raised_revision;
 use crate::adoption::plan::{self, Adoption, AdoptionFacts, WayBack};
-use crate::bucket::restore::REVISION_DISTANCE;
 use highwater_ids::*;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::command::{Command, ConfigChange};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::needed_features::of_config;
 use highwater_text::times;
 use highwater_text::words::{counted, listed, named};
@@ -49,10 +48,7 @@ pub(super) fn merge(image: &mut Image, view: &BucketView, files: BrokerFiles) ->
     }
     // A checkpoint of the former controllers must not pass for one of the new history.
     image.tiers.bucket.writers.clear();
-    let raised = |(id, old): (TopicPartition, TieredPartition)| {
-        (id, TieredPartition { revision: old.revision.saturating_add(REVISION_DISTANCE), ..old })
-    };
-    image.tiers.partitions = std::mem::take(&mut image.tiers.partitions).into_iter().map(raised).collect();
+    image.tiers.partitions = image.tiers.partitions.iter().map(|(id, old)| (*id, with_raised_revision(*old))).collect();
     image.tiers.revision += 1;
     warnings
 }
@@ -82,6 +78,13 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
                  a deleted user or an old password may work again."
             )
         }));
+        if checkpoint.supplement.as_ref().is_some_and(|supplement| supplement.lacks_offsets) {
+            warnings.push(format!(
+                "Checkpoint {} may lack some offsets, because a coordinator did not respond. Check the groups that \
+                 began after the last contact before their consumers start.",
+                saved.number
+            ));
+        }
         warnings.extend(left_out.into_iter().chain(adopt_schemas(image, saved)));
     }
     warnings.extend(adoption.warnings.iter().map(|warning| format!("By checkpoint {}, {warning}.", saved.number)));

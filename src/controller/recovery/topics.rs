@@ -1,5 +1,6 @@
 //! Brings the topics and mirrors of a survivor's image in line with a checkpoint.
 
+use crate::adoption::partitions::last_epoch;
 use highwater_config::topic::PROTECTED;
 use highwater_ids::*;
 use highwater_metadata::command::{Command, ConfigResource};
@@ -88,14 +89,14 @@ fn adopt_topic(image: &mut Image, topic: &SavedTopic, has_mirrors: bool, survivo
         match image.topics.get_mut(&topic.id).and_then(|known| Arc::make_mut(known).partitions.get_mut(place)) {
             // A link raises epochs by more than a recovery does.
             Some(known) => {
-                known.leader_epoch = known.leader_epoch.max(saved.leader_epoch);
+                known.leader_epoch = known.leader_epoch.max(last_epoch(saved));
                 known.partition_epoch = known.partition_epoch.max(PartitionEpoch(known.leader_epoch.0));
             }
             // A link adds the partitions of its mirrors itself.
             None if !has_mirrors && image.mirrors.is_read_only(topic.id) => return,
             None => {
                 let replicas = placed(image, survivors, place, saved.replica_count);
-                image.add_unseen_partition((topic.id, &topic.name), replicas, saved.leader_epoch);
+                image.add_unseen_partition((topic.id, &topic.name), replicas, last_epoch(saved));
             }
         }
         if let Some(tiered) = saved.tiered {
