@@ -36,6 +36,7 @@ pub(crate) async fn for_restore(cluster: &TierCluster, source: &Source) -> Resul
         next_schema_id: source.first_schema_id(),
         untiered_ends: None,
         mirrors: None,
+        forks: Vec::new(),
         ..source.checkpoint.supplement.clone().unwrap_or_default()
     });
     let claim = Arc::new(Checkpoint { header, supplement, ..Checkpoint::clone(&source.checkpoint) });

@@ -93,6 +93,11 @@ impl History {
         })
     }
 
+    /// Returns the partitions, epochs and offsets of all other forks.
+    pub fn closed_forks(&self) -> impl Iterator<Item = (TopicPartition, LeaderEpoch, Offset)> + '_ {
+        self.forks.iter().flat_map(|(id, forks)| forks.iter().filter_map(move |it| Some((*id, it.epoch, it.offset?))))
+    }
+
     pub(crate) fn of(&self, id: TopicPartition) -> &[Fork] {
         self.forks.get(&id).map_or(&[], Vec::as_slice)
     }

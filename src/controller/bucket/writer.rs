@@ -120,6 +120,7 @@ impl Writer {
             next_schema_id: image.allows(Feature::Schemas).then(|| image.schemas.id_above_all()),
             untiered_ends: untiered_ends.filter(|_| image.allows(Feature::Hold)),
             mirrors: (image.allows(Feature::Hold) && !image.mirrors.is_unused()).then(|| image.mirrors.clone()),
+            forks: image.history.closed_forks().collect(),
         };
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =

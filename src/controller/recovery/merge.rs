@@ -95,6 +95,9 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
     }
     let mirrors = checkpoint.mirrors().filter(|_| saved.is_newer);
     warnings.extend(topics::adopt(image, &adoption.contents, mirrors, &survivors));
+    if let Some(supplement) = checkpoint.supplement.as_ref().filter(|_| saved.is_newer) {
+        image.adopt_forks(&supplement.forks);
+    }
     warnings
 }
 

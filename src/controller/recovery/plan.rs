@@ -9,6 +9,7 @@ use highwater_ids::*;
 use highwater_metadata::command::Command;
 use highwater_metadata::encoding::digest;
 use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
+use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::RELEASE_COMMAND;
 use highwater_metadata::image::topics::Topic;
@@ -131,12 +132,23 @@ fn judge_topic(before: &Image, image: &Image, topic: &Topic, logs: &BTreeMap<Bro
         // The lost nodes may have ended the tiering, after the survivor had left its older records to the bucket.
         let log = judged.leader.and_then(|leader| logs.get(&BrokerId(leader))?.replicas.get(&id));
         let uploaded = before.tiers.partitions.get(&id).filter(|it| it.has_records() && it.end().0 > tiered_end);
-        match uploaded.map(|it| it.start.0.max(tiered_end)).filter(|from| log.is_some_and(|log| log.start > *from)) {
+        let gap = uploaded.map(|it| it.start.0.max(tiered_end)).filter(|from| log.is_some_and(|log| log.start > *from));
+        let cut = log.and_then(|log| missed_cut(before, image, id, Offset(log.end))).map(|cut| cut.0.max(tiered_end));
+        let behind = (judged.verdict() == Verdict::MayBeMissing).then_some(judged.missing_from);
+        match [gap, cut, behind].into_iter().flatten().min() {
             Some(missing_from) => RecoveredPartition { verdict: Verdict::MayBeMissing.into(), missing_from, ..judged },
             None => judged,
         }
     });
     RecoveredTopic { name: topic.name.clone(), partitions: partitions.collect() }
+}
+
+/// Returns the offset from which the lost nodes have replaced the records of a surviving log that ends at `end`.
+///
+/// The log's own last epoch cannot tell which forks it has missed, because a mirror has the epochs of its source.
+fn missed_cut(before: &Image, image: &Image, partition: TopicPartition, end: Offset) -> Option<Offset> {
+    let cut = image.continued(Position { partition, epoch: before.partition(partition)?.leader_epoch, offset: end });
+    (cut < end).then_some(cut)
 }
 
 /// Returns what the operator must know besides the verdicts.
@@ -250,6 +262,28 @@ fn token(image: &Image, recovery: &Recovery, roster: &Roster, checkpoint: Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{edit, image_with, topic};
+    use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
+
+    #[test]
+    fn a_survivor_that_missed_a_cut_is_certain_only_below_it_and_in_the_bucket() {
+        let mut before = image_with(&[1, 2, 3]);
+        before.features.insert(LEVEL_FEATURE.into(), 6);
+        let id = TopicPartition::new(topic(&mut before, "t", 1, &[&[1, 2, 3]]), 0);
+        edit(&mut before, id, |it| (it.isr, it.leader_epoch) = (vec![BrokerId(2), BrokerId(3)], LeaderEpoch(3)));
+        let replicas = [(id, ReplicaEnds { last_epoch: 2, end: 50, high_watermark: 50, ..Default::default() })].into();
+        let logs = BTreeMap::from([(BrokerId(1), BrokerLogs { file: None, has_lost_page_cache: false, replicas })]);
+        for (epoch, cut, uploaded, expected) in [(4, 20, 0, 20), (4, 20, 45, 45), (4, 60, 0, 50), (2, 20, 0, 50)] {
+            let mut image = before.clone();
+            edit(&mut image, id, |it| it.leader_epoch = LeaderEpoch(5));
+            image.adopt_forks(&[(id, LeaderEpoch(epoch), Offset(cut)), (id, LeaderEpoch(6), Offset::ZERO)]);
+            assert_eq!(Vec::from_iter(image.history.closed_forks()), [(id, LeaderEpoch(epoch), Offset(cut))]);
+            let stored = Some(TierSummary { end: Offset(uploaded), ..TierSummary::default() });
+            image.tiers.partitions.insert(id, TieredPartition { stored, ..TieredPartition::default() });
+            let judged = judge_topic(&before, &image, image.topic(id.topic).unwrap(), &logs);
+            assert_eq!(judged.partitions[0].missing_from, expected);
+        }
+    }
 
     #[test]
     fn a_recovery_rises_to_the_level_that_all_survivors_know_and_says_so() {

@@ -95,6 +95,15 @@ impl Image {
         }
     }
 
+    /// Takes over the forks of a newer checkpoint, as far as the image has adopted their partitions and epochs.
+    pub fn adopt_forks(&mut self, saved: &[(TopicPartition, LeaderEpoch, Offset)]) {
+        for &(id, epoch, offset) in saved {
+            if self.partition(id).is_some_and(|partition| epoch <= partition.leader_epoch) {
+                self.note_fork(id, epoch, Some(offset));
+            }
+        }
+    }
+
     /// Marks a group whose progress may be missing, and adds it if only a checkpoint knows it. Needs level 6.
     pub fn mark_lost_group(&mut self, name: &str, is_share: bool) {
         let header = match is_share {

@@ -55,6 +55,9 @@ pub struct Supplement {
     /// `None` if the cluster never had a link, or if release 0.5 wrote the checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirrors: Option<Mirrors>,
+    /// The forks whose offsets are known. There are none below feature level 6.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forks: Vec<(TopicPartition, LeaderEpoch, Offset)>,
 }
 
 /// The end of a replica's log. A log has all committed records of a log with a lower end.
