@@ -9,6 +9,7 @@ use highwater_metadata::command::ConfigResource;
 use highwater_metadata::encoding::digest;
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, is_internal, partition_for};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::hold::{self, HoldPart};
 use highwater_metadata::internal_topic::InternalTopic;
 use highwater_proto::metadata::Recovery;
@@ -129,10 +130,12 @@ pub(super) fn lost_results(image: &Image, recovery: &Recovery) -> Option<String>
 /// while it has the receipt, which it drops once all copies of the topic have that letter.
 pub(super) fn lost_letters(image: &Image, recovery: &Recovery) -> Option<String> {
     let short = incomplete_topics(recovery);
+    let is_bucket_lost = matches!(image.tiers.bucket.ownership, Ownership::Lost { .. });
     let share_groups = image.groups.groups.keys().filter(|group| image.share_group(group).is_some());
     let exposed = Vec::from_iter(share_groups.filter_map(|group| {
         let topic = image.configs.own_of_group(group)(DEAD_LETTER_TOPIC.name())?;
-        (short.contains(topic) && !image.configs.is_uploading(topic)).then(|| format!("{group} (in {topic})"))
+        (short.contains(topic) && (is_bucket_lost || !image.configs.is_uploading(topic)))
+            .then(|| format!("{group} (in {topic})"))
     }));
     (!exposed.is_empty()).then(|| {
         format!(
@@ -178,5 +181,11 @@ mod tests {
         let warning = lost_letters(&image, &recovery).unwrap();
         assert!(warning.contains(": a (in dlq.a), c (in dlq.c). ") && warning.contains("--to-earliest"), "{warning}");
         assert_eq!(lost_letters(&image, &Recovery::default()), None);
+
+        let (tiering, on) = (highwater_config::topic_tiering::ENABLE.name().to_string(), "true".to_string());
+        image.configs.change(&ConfigResource::Topic("dlq.a".into()), [(&tiering, Some(&on))]);
+        assert!(!lost_letters(&image, &recovery).unwrap().contains("dlq.a"));
+        image.tiers.bucket.ownership = Ownership::Lost { to: image.cluster_id };
+        assert_eq!(lost_letters(&image, &recovery), Some(warning));
     }
 }
