@@ -29,6 +29,9 @@ pub const FETCH_LANE_TAG: i32 = 10_000;
 pub const SUBJECT_ACLS_TAG: i32 = 10_021;
 /// A tagged field of Metadata, by which a link asks for the hold on deletions. The response repeats it in each held topic.
 pub const HOLD_TAG: i32 = 10_022;
+/// A tagged field of DescribeAcls with the id of a former source. The response repeats the tag, and lists only that
+/// cluster's ACLs that were revoked here.
+pub const REVOKED_ACLS_TAG: i32 = 10_023;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;

@@ -77,11 +77,14 @@ fn a_former_source_removes_or_names_the_permissions_that_were_revoked() {
     let (east, west) = linked("revoked", [1, 1], &script);
     west.wait_for("highwater mirror promote l");
     west.run("highwater acl remove early may read topic t; highwater acl add fresh may read topic t");
-    east.run(&format!("highwater mirror reverse l --source {}", west.bootstrap()));
-    east.wait_for("highwater acl list | grep fresh");
-    assert_refused(&mirror(&east.cluster, &["verify", "l", "--wait", "1s"]), "early may read topic t");
+    east.run("highwater acl add uncopied may read topic t");
+    let said = east.run(&format!("highwater mirror reverse l --source {}", west.bootstrap()));
+    let acls = east.run("highwater acl list");
+    assert!(!acls.contains("early") && ["late", "fresh", "uncopied"].iter().all(|it| acls.contains(it)), "{acls}");
+    assert!(said.contains("has revoked 'early may read topic t'"), "{said}");
+    assert_refused(&mirror(&east.cluster, &["verify", "l", "--wait", "1s"]), "uncopied may read topic t");
     west.run("highwater acl remove late may read topic t");
-    assert!(east.wait_for("highwater mirror promote l").contains("User:early on t"));
+    assert!(east.wait_for("highwater mirror promote l").contains("User:uncopied on t"));
     assert!(!east.run("highwater acl list").contains("late"));
 }
 

@@ -128,6 +128,7 @@ pub(crate) async fn reverse(
     }
     schedules::end_pauses(links, &plan, &mut report).await?;
     reversal.finish(&losses, &mut report).await?;
+    reversal.follow_revocations(&mut report).await;
     Ok(encode(report))
 }
 

@@ -2,7 +2,7 @@
 
 use super::persistent;
 use super::topics::Partition;
-use crate::access::acl::Acl;
+use crate::access::acl::{Acl, AclEntry};
 use highwater_ids::*;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ pub const EPOCH_DISTANCE: i32 = 100_000;
 pub const PRODUCER_ID_BASE_MIN: i64 = 1 << 40;
 /// Ids stay below 2^53, so that tools which read JSON numbers as doubles keep every digit.
 pub const PRODUCER_ID_BASE_MAX: i64 = 1 << 52;
+/// A receipt in [`Link::copied_acls`] is the ACL with this text before its host. No valid ACL has such a host.
+pub const RECEIPT_PREFIX: &str = "seen:";
 
 /// All links of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -67,6 +69,16 @@ pub struct LinkSettings {
 
 /// The option of a link that follows a schema registry. It holds that registry's URL, or the name of its topic.
 pub const SCHEMAS_OPTION: &str = "schemas";
+
+impl Link {
+    /// Returns the source's ACLs that the link has seen in force here.
+    pub fn seen_acls(&self) -> impl Iterator<Item = Acl> {
+        self.copied_acls.iter().filter_map(|Acl { pattern, entry }| {
+            let host = entry.host.strip_prefix(RECEIPT_PREFIX)?.to_string();
+            Some(Acl { pattern: pattern.clone(), entry: AclEntry { host, ..entry.clone() } })
+        })
+    }
+}
 
 impl LinkSettings {
     pub fn schemas(&self) -> Option<&str> {

@@ -13,12 +13,9 @@ use highwater_metadata::access::acl::{
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{Link, MirrorState};
+use highwater_metadata::image::mirrors::{Link, MirrorState, RECEIPT_PREFIX};
 use std::collections::BTreeSet;
 use std::ops::Bound;
-
-/// A receipt is the ACL with this text before its host. No valid ACL has such a host.
-const RECEIPT_PREFIX: &str = "seen:";
 
 #[derive(Debug, Default)]
 pub(crate) struct AclChanges {

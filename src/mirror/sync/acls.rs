@@ -21,7 +21,7 @@ use highwater_metadata::image::mirrors::Link;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_security::acl::validation::validate;
-use highwater_wire::codec::SUBJECT_ACLS_TAG;
+use highwater_wire::codec::{REVOKED_ACLS_TAG, SUBJECT_ACLS_TAG};
 use highwater_wire::error_code::ErrorCode;
 use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -112,7 +112,13 @@ pub struct AclScope<'a> {
     pub selection: &'a Selection,
 }
 
-impl AclScope<'_> {
+impl<'a> AclScope<'a> {
+    fn of_link(image: &'a Image, link: &str, selection: &'a Selection) -> AclScope<'a> {
+        let mirrored = image.mirrors.topics_of(link).filter(|(_, topic)| !topic.is_promoted());
+        let topics = mirrored.filter_map(|(id, _)| Some(image.topic(id)?.name.as_str())).collect();
+        AclScope { topics, selection }
+    }
+
     /// Permissions on the cluster stay out, except the one that old idempotent producers need.
     pub fn has(&self, acl: &Acl) -> bool {
         let ResourcePattern { resource_type, pattern_type, name } = &acl.pattern;
@@ -133,15 +139,7 @@ impl AclScope<'_> {
 
 /// Returns all ACLs of the source; `None` if it has no authorizer.
 pub async fn describe(source: &Source) -> Result<Option<SourceAcls>, SyncError> {
-    let everything = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY)
-        .with_unknown_tagged_field(SUBJECT_ACLS_TAG, Bytes::new());
+    let everything = request_for_all().with_unknown_tagged_field(SUBJECT_ACLS_TAG, Bytes::new());
     let response = source.call(Target::Any, 1..=3, &everything).await?;
     if response.error_code == ErrorCode::SecurityDisabled.code() {
         return Ok(None);
@@ -149,6 +147,42 @@ pub async fn describe(source: &Source) -> Result<Option<SourceAcls>, SyncError> 
     SyncError::check(response.error_code, "list its ACLs")?;
     let has_subjects = response.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
     Ok(Some(SourceAcls { has_subjects, ..SourceAcls::of(&response.resources) }))
+}
+
+/// Returns those of [`SourceAcls::only_here`] that the source once had from this cluster. It copies the source's ACLs
+/// first, because a resource that is left without any may be open to everyone.
+pub async fn copy_and_find_revoked(
+    context: &SyncContext,
+    source: &Source,
+    link: &str,
+    selection: &Selection,
+) -> Result<Vec<(Acl, bool)>, SyncError> {
+    let Some(found) = describe(source).await? else { return Ok(Vec::new()) };
+    copy(context, &found, link, selection).await?;
+    let cluster_id = Bytes::from(context.quorum.image().cluster_id.to_string());
+    let request = request_for_all().with_unknown_tagged_field(REVOKED_ACLS_TAG, cluster_id);
+    let response = source.call(Target::Any, 1..=3, &request).await?;
+    SyncError::check(response.error_code, "list its ACLs")?;
+    // Release 0.5 ignores the tag.
+    if !response.unknown_tagged_fields.contains_key(&REVOKED_ACLS_TAG) {
+        return Ok(Vec::new());
+    }
+    let (image, revoked) = (context.quorum.image(), SourceAcls::of(&response.resources).acls);
+    let Some(stored) = image.mirrors.links.get(link) else { return Ok(Vec::new()) };
+    let mut only_here = found.only_here(&AclScope::of_link(&image, link, selection), &image, stored);
+    only_here.retain(|(acl, _)| revoked.contains(acl));
+    Ok(only_here)
+}
+
+fn request_for_all() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
 }
 
 fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl> {
@@ -179,9 +213,7 @@ pub(crate) async fn copy(
     context.catch_up().await?;
     let image = context.quorum.image();
     let Some(stored) = image.mirrors.links.get(link) else { return Ok(Vec::new()) };
-    let mirrored = image.mirrors.topics_of(link).filter(|(_, topic)| !topic.is_promoted());
-    let topics = mirrored.filter_map(|(id, _)| Some(image.topic(id)?.name.as_str())).collect();
-    let scope = AclScope { topics, selection };
+    let scope = AclScope::of_link(&image, link, selection);
     let AclChanges { added, removed, new_receipts, old_receipts, lockouts } =
         AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl) && found.would_list(acl));
     let note = |added: &[Acl], removed: &[Acl]| {

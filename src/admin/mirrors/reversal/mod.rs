@@ -10,4 +10,5 @@ mod cut;
 pub(super) mod groups;
 pub(super) mod losses;
 mod measure;
+mod revocations;
 mod transactions;

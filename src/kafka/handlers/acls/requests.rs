@@ -9,10 +9,11 @@ use crate::names::text;
 use bytes::Bytes;
 use highwater_metadata::access::acl::{Acl, ResourceType};
 use highwater_metadata::access::change::AccessChange;
+use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
 use highwater_platform::threads;
 use highwater_security::acl::filter::AclFilter;
-use highwater_wire::codec::SUBJECT_ACLS_TAG;
+use highwater_wire::codec::{REVOKED_ACLS_TAG, SUBJECT_ACLS_TAG};
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
@@ -32,9 +33,13 @@ pub(crate) async fn describe(
     Authorized { request, .. }: Authorized<DescribeAclsRequest>,
 ) -> DescribeAclsResponse {
     let with_subjects = request.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
+    let former_source = request.unknown_tagged_fields.get(&REVOKED_ACLS_TAG).cloned();
+    let tags = [with_subjects.then_some(SUBJECT_ACLS_TAG), former_source.is_some().then_some(REVOKED_ACLS_TAG)];
     let filter = admit(context, 1).and_then(|()| fields::describe_filter(request));
-    let selected =
-        select(context, vec![filter], usize::MAX, with_subjects).await.pop().expect("each filter has a result");
+    let selected = match former_source {
+        Some(cluster_id) => filter.map(|_| revoked(&context.services.quorum.image(), &cluster_id)),
+        None => select(context, vec![filter], usize::MAX, with_subjects).await.pop().expect("each filter has a result"),
+    };
     let (code, message) = error_fields(&selected);
     let acls = selected.unwrap_or_default();
     let resources = acls.chunk_by(|one, next| one.pattern == next.pattern).map(|acls| {
@@ -56,7 +61,14 @@ pub(crate) async fn describe(
         .with_error_code(code)
         .with_error_message(message)
         .with_resources(resources.collect())
-        .with_unknown_tagged_fields(with_subjects.then_some((SUBJECT_ACLS_TAG, Bytes::new())).into_iter().collect())
+        .with_unknown_tagged_fields(tags.into_iter().flatten().map(|tag| (tag, Bytes::new())).collect())
+}
+
+/// Returns the ACLs that links from this source have seen in force here, and that are gone.
+fn revoked(image: &Image, cluster_id: &[u8]) -> Vec<Acl> {
+    let links = image.mirrors.links.values().filter(|link| link.source_cluster_id.as_bytes() == cluster_id);
+    let is_gone = |acl: &Acl| image.access.acls.get(&acl.pattern).is_none_or(|entries| !entries.contains(&acl.entry));
+    links.flat_map(|link| link.seen_acls()).filter(is_gone).collect()
 }
 
 pub(crate) async fn create(
