@@ -75,6 +75,29 @@ pub async fn find(context: &SyncContext, source: &Source, names: &[String]) -> R
     Ok(backlogs)
 }
 
+/// Returns the link's reversed topics that are copied without an obstacle.
+pub(crate) fn watched_topics(image: &Image, link: &str) -> Vec<String> {
+    let names = image.mirrors.topics_of(link).filter_map(|(id, mirror)| {
+        let name = &image.topic(id)?.name;
+        let is_reversed = mirror.partitions.iter().any(|it| it.reversal.is_some());
+        (is_reversed && mirror.is_copying() && mirror.obstacle(name).is_none()).then(|| name.clone())
+    });
+    names.collect()
+}
+
+/// Words the backlogs as a problem of their link, because its lag does not count them.
+pub(crate) fn problem(backlogs: &[Backlog]) -> Option<String> {
+    let Backlog { partition: (topic, index), offsets, .. } = backlogs.first()?;
+    Some(format!(
+        "a failover would lose old records that only the source has ({} to {} of {topic}-{index}, and in {} more \
+         partitions); to get them, delete such a topic here, and the link copies all of it again if its --topics \
+         select it",
+        offsets.start,
+        offsets.end.0 - 1,
+        backlogs.len() - 1
+    ))
+}
+
 impl Backlog {
     /// Whether the source has batches at these offsets, and the last one has not expired.
     async fn is_kept(&self, image: &Image, source: &Source, metadata: &SourceMetadata) -> Result<bool, SourceError> {

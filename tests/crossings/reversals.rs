@@ -147,7 +147,10 @@ fn a_switch_back_skips_no_backlog_that_only_the_other_site_has() {
     assert!(said.contains("that groups still read"), "{said}");
     assert!(!east.run("highwater mirror promote l due 2>&1").contains("oldest records"));
     assert!(east.run("highwater mirror promote l read 2>&1").contains("0 to 8 of read-0"));
+    let is_named = |status: &serde_json::Value| status["problems"].to_string().contains("0 to 8 of unread-0");
+    wait_status(&east.cluster, "l", "the backlog is a problem", is_named);
     east.run("highwater topic delete unread --yes");
+    wait_status(&east.cluster, "l", "the backlog is gone", |status| !is_named(status));
     east.wait_for("highwater mirror promote l unread");
     assert_eq!(east.run(&format!("{READ} unread --group unread")).lines().count(), 7);
 }

@@ -11,6 +11,7 @@ use super::selection::Selection;
 use super::topics::MetadataCopy;
 use super::write_ban::WriteBans;
 use super::{acls, topics};
+use crate::backlog;
 use crate::engine::Engine;
 use crate::progress::PartitionProgress;
 use highwater_ids::TopicPartition;
@@ -36,6 +37,9 @@ const FULL_SCHEMAS_PAUSE_FACTOR: u32 = 20;
 /// A promotion ends the copying of schemas itself, unless it is interrupted. A link that was just replaced or reversed
 /// also has only promoted topics for a moment, and must go on.
 const SCHEMAS_END_WAIT: Duration = Duration::from_secs(60);
+const BACKLOGS_INTERVAL: Duration = Duration::from_secs(10);
+/// A search for backlogs may read from each partition, so the next one waits this many times as long as it took.
+const BACKLOGS_PAUSE_FACTOR: u32 = 100;
 const TICK: Duration = Duration::from_secs(1);
 /// Groups count as behind if their last comparison is older, as while the source is silent.
 const COMPARISON_AGE_MAX: Duration = Duration::from_secs(15);
@@ -175,6 +179,7 @@ impl Copier {
                             copier.follow_topics(&name),
                             copier.follow_offsets(&name),
                             copier.follow_schedules(&name),
+                            copier.follow_backlogs(&name),
                             copier.follow_schemas(&name)
                         )
                     })
@@ -270,6 +275,28 @@ impl Copier {
                 held.advance(&self.context, &self.engine.source(link), (link, &selection), &waiting).await;
             }
             sleep(interval).await;
+        }
+    }
+
+    async fn follow_backlogs(&self, name: &str) {
+        let (mut searched, mut due_at) = (Vec::<String>::new(), clock::now());
+        loop {
+            sleep(TOPICS_INTERVAL).await;
+            let Some(link) = self.running_link(name).filter(|_| self.is_first_broker()) else {
+                searched.clear();
+                self.note(name, "backlogs", Vec::new());
+                continue;
+            };
+            let (began, topics) = (clock::now(), backlog::watched_topics(&self.context.quorum.image(), name));
+            if topics == searched && began < due_at {
+                continue;
+            }
+            // The other rounds report a source that fails.
+            let found = backlog::find(&self.context, &self.engine.source(&link), &topics).await.unwrap_or_default();
+            self.note(name, "backlogs", Vec::from_iter(backlog::problem(&found)));
+            let wait =
+                ((clock::now() - began) * BACKLOGS_PAUSE_FACTOR).clamp(BACKLOGS_INTERVAL, BACKLOGS_INTERVAL * 60);
+            (searched, due_at) = (topics, clock::now() + wait);
         }
     }
 
