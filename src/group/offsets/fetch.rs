@@ -160,13 +160,15 @@ impl Coordinator {
             .iter()
             .map(|(topic, partitions)| (topic.clone(), partitions.iter().map(|p| (*p, fetch(topic, *p))).collect()))
             .collect();
+        // Clients drop the whole response if one partition fails, so none of its offsets counts as fetched.
+        if fetched.iter().flat_map(|(_, partitions)| partitions).any(|(_, outcome)| outcome.is_err()) {
+            // Only a client that asks for stable offsets knows that error.
+            return if require_stable { Ok(fetched) } else { Err(GroupError::Loading) };
+        }
         for (topic, partitions) in &fetched {
             for (partition, outcome) in partitions {
-                match (outcome, &mut state) {
-                    // Only a client that asks for stable offsets knows that error.
-                    (Err(_), _) if !require_stable => return Err(GroupError::Loading),
-                    (Ok(Some(_)), Some(state)) => state.offsets.note_fetched(&image, topic, *partition),
-                    _ => {}
+                if let (Ok(Some(_)), Some(state)) = (outcome, &mut state) {
+                    state.offsets.note_fetched(&image, topic, *partition);
                 }
             }
         }

@@ -87,12 +87,9 @@ impl Offsets {
                 Some(known.max(given)).filter(|epoch| is_gone(*epoch, commit.offset))
             }
             None => {
-                let told = forks.iter().filter(|fork| before.epoch < fork.epoch && fork.epoch <= before.fetched_epoch);
-                let reached = told.filter_map(|fork| fork.offset).fold(Offset(before.offset), Offset::min).0;
                 // An idle consumer that assigns its own partitions repeats its last commit.
                 let is_consumer = sender.is_member || is_repeated;
-                Some(before.fetched_epoch)
-                    .filter(|epoch| is_consumer && commit.offset >= reached && is_gone(*epoch, commit.offset))
+                Some(before.fetched_epoch).filter(|epoch| is_consumer && is_gone(*epoch, commit.offset))
             }
         }
     }
@@ -202,6 +199,13 @@ mod tests {
         let mut group = Forked::after(40);
         assert_eq!([45, 55, 100].map(|offset| group.commit(offset, -1, true)), [45, 50, 50]);
         assert_eq!([50, 60].map(|offset| group.commit(offset, -1, true)), [50, 60]);
+    }
+
+    #[test]
+    fn a_member_without_epochs_is_held_if_it_falls_back_to_an_offset_above_the_fork() {
+        let mut group = Forked::after(100);
+        assert_eq!([70, 80].map(|offset| group.commit(offset, -1, true)), [50, 50]);
+        assert_eq!(Forked::after(100).commit(70, -1, false), 70);
     }
 
     #[test]

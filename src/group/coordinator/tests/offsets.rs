@@ -2,6 +2,7 @@
 
 use super::stage::*;
 use crate::error::GroupError;
+use crate::offsets::requests::FallbackOffsets;
 use crate::settings::Settings;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::history::former_readers;
@@ -9,6 +10,7 @@ use highwater_metadata::levels::LEVEL_FEATURE;
 use highwater_platform::clock;
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{RecoveredPartition, RecoveredTopic, Recovery};
+use std::sync::Arc;
 
 #[tokio::test]
 async fn offsets_are_visible_once_replicated() {
@@ -159,6 +161,28 @@ async fn only_tools_and_consumers_that_check_epochs_pass_a_fork_that_stays_open(
     let stable = stage.groups.fetch_offsets("g", Some(&wanted), true).expect("led");
     assert_eq!(Vec::from_iter(stable[0].1.iter().map(|(_, outcome)| outcome.is_ok())), [false, true]);
     assert_eq!(stage.fetched(true), Err(GroupError::UnstableOffset));
+}
+
+#[tokio::test]
+async fn a_fetch_that_fails_for_another_partition_releases_no_held_commit() {
+    let stage = Stage::new().await;
+    stage.commit("", -1, 7).await.expect("committed");
+    let topic = stage.groups.runtime.image().topic_by_name("t").expect("created").id;
+    stage.cluster.edit(|image| {
+        let mut forked = image.clone();
+        forked.features.insert(LEVEL_FEATURE.into(), 6);
+        let partitions = vec![RecoveredPartition { end: 4, ..Default::default() }];
+        let topics = [(topic.to_string(), RecoveredTopic { name: "t".into(), partitions })].into();
+        forked.recover(Recovery { topics, ..Default::default() }, &Default::default());
+        let fork = forked.forks(TopicPartition::new(topic, 0))[0];
+        Arc::make_mut(image.topics.get_mut(&topic).expect("created")).partitions[0].leader_epoch = fork.epoch;
+        image.history = forked.history;
+    });
+    let wanted = [("t".to_string(), vec![0, 1])];
+    let offline = FallbackOffsets::from([(TopicPartition::new(topic, 1), None)]);
+    assert_eq!(stage.groups.fetch_offsets_or("g", Some(&wanted[..]), false, &offline), Err(GroupError::Loading));
+    stage.commit("", -1, 7).await.expect("committed");
+    assert_eq!(stage.fetched(false), Ok(Some(4)));
 }
 
 #[tokio::test]
