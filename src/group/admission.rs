@@ -10,7 +10,7 @@ use super::offsets::committed::{Offsets, pending_bytes};
 use super::offsets::records::OffsetRecord;
 use super::offsets_partition::OffsetsPartition;
 use super::runtime::GroupRuntime;
-use super::settings::{AWAKE_GROUP_BYTES, MEMBER_BYTES};
+use super::settings::{AWAKE_GROUP_BYTES, MEMBER_BYTES, STANDALONE_WRITES_MAX};
 use highwater_metadata::coordinator_memory::{Claim, CoordinatorMemory};
 use highwater_metadata::levels::Feature;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
@@ -45,12 +45,36 @@ impl GroupRuntime {
         partition.group_or_new(group, self.settings.rules, self.timers.now())
     }
 
-    /// Tells whether the image takes a group that has only offsets. It must know the group to mark it after a loss.
-    pub(crate) fn may_store_standalone(&self, group: &str) -> bool {
-        self.image().allows(Feature::Forks)
-            && !group.is_empty()
-            && !group.starts_with(REDRIVE_GROUP_PREFIX)
-            && self.has_room(AWAKE_GROUP_BYTES, Claim::Unused)
+    /// Tells whether the image takes a group that has only offsets now. It must know the group to mark it after a loss.
+    pub(crate) fn may_store_standalone(&self, partition: &OffsetsPartition, group: &str) -> bool {
+        if !self.image().allows(Feature::Forks) || group.is_empty() || group.starts_with(REDRIVE_GROUP_PREFIX) {
+            return false;
+        }
+        if self.memory.standalone_writes() >= STANDALONE_WRITES_MAX {
+            partition.has_deferred_groups.store(true, Relaxed);
+            return false;
+        }
+        self.has_room(AWAKE_GROUP_BYTES, Claim::Unused)
+    }
+
+    /// Stores groups that have only offsets, and found too many such writes under way.
+    pub(crate) fn store_deferred_groups(&self) {
+        let image = self.image();
+        for partition in self.partitions() {
+            if self.memory.standalone_writes() >= STANDALONE_WRITES_MAX
+                || !partition.has_deferred_groups.swap(false, Relaxed)
+            {
+                continue;
+            }
+            for handle in partition.groups().unwrap_or_default() {
+                if !image.groups.groups.contains_key(&handle.group)
+                    && self.may_store_standalone(&partition, &handle.group)
+                    && handle.lock().machine.is_dormant()
+                {
+                    self.with_group(&partition, &handle, |_, _| ((), Vec::new()));
+                }
+            }
+        }
     }
 
     /// Admits a request whose ids and subscription have `bytes`. Only a request that `joins` can add a member.

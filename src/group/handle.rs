@@ -153,6 +153,7 @@ impl GroupState {
             pending_bytes: offsets.pending_bytes(),
             share_state_bytes: offsets.shares.heap_bytes(),
             is_unused: (machine.is_dormant() || machine.is_dead()) && offsets.is_empty(),
+            has_standalone_write: matches!(machine, Machine::Classic(_)) && machine.is_unused() && !offsets.is_empty(),
         });
     }
 

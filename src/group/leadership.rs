@@ -89,7 +89,8 @@ impl GroupRuntime {
         if awaits_markers {
             self.tokio.spawn(partition.clone().read_markers(end));
         }
-        let is_to_store = |group: &str| !image.groups.groups.contains_key(group) && self.may_store_standalone(group);
+        let is_to_store =
+            |group: &str| !image.groups.groups.contains_key(group) && self.may_store_standalone(&partition, group);
         for handle in handles.iter().filter(|handle| is_to_store(&handle.group) || !handle.lock().machine.is_dormant())
         {
             self.with_group(&partition, handle, |state, now| ((), state.machine.topics_changed(now)));

@@ -58,6 +58,7 @@ impl GroupRuntime {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let Some(runtime) = runtime.upgrade() else { return };
             runtime.note_open_forks(runtime.timers.now());
+            runtime.store_deferred_groups();
             let change = runtime.due_reports();
             if change != HistoryChange::default() {
                 let _stored_or_repeated =

@@ -28,6 +28,8 @@ pub(crate) struct GroupMemory {
     pending: Mutex<Lease>,
     /// The size of all members. Bound: `highwater.group.memory.max.bytes`.
     member_bytes: AtomicUsize,
+    /// The groups with only offsets that are awake, because they wait to be stored in the image.
+    standalone_writes: AtomicUsize,
 }
 
 impl GroupMemory {
@@ -42,6 +44,7 @@ impl GroupMemory {
             takeover_end: AtomicU64::new(0),
             pending: Mutex::new(pools.offsets.charge(0)),
             member_bytes: AtomicUsize::new(0),
+            standalone_writes: AtomicUsize::new(0),
         })
     }
 
@@ -51,6 +54,10 @@ impl GroupMemory {
 
     pub(crate) fn member_bytes(&self) -> usize {
         self.member_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn standalone_writes(&self) -> usize {
+        self.standalone_writes.load(Relaxed)
     }
 }
 
@@ -80,6 +87,7 @@ pub(crate) struct GroupUsage {
     pub pending_bytes: usize,
     pub share_state_bytes: usize,
     pub is_unused: bool,
+    pub has_standalone_write: bool,
 }
 
 /// Keeps a group in the counts until it is dropped.
@@ -104,6 +112,7 @@ impl GroupAccount {
             pending.resize(bytes);
         }
         shift(&memory.member_bytes, old.member_bytes, new.member_bytes);
+        shift(&memory.standalone_writes, old.has_standalone_write.into(), new.has_standalone_write.into());
         shift(&self.totals.unused_groups, old.is_unused.into(), new.is_unused.into());
     }
 }

@@ -44,6 +44,8 @@ pub(crate) struct OffsetsPartition {
     share_groups: Mutex<GroupHandles>,
     /// A task is waiting to try again to delete offsets of deleted topics; see `offsets/tombstones.rs`.
     pub tombstones_are_due: AtomicBool,
+    /// Groups with only offsets wait for their turn to be stored in the image; see `admission.rs`.
+    pub has_deferred_groups: AtomicBool,
     /// No group may be locked under this lock. Bound: the transactions that their coordinators have verified.
     pub transactions: Mutex<OpenTransactions>,
     /// All markers below this offset were applied. `None` while no transaction is open, and no task reads markers.
@@ -75,6 +77,7 @@ impl OffsetsPartition {
             revision: AtomicU64::new(0),
             handles: Mutex::new(None),
             tombstones_are_due: AtomicBool::new(false),
+            has_deferred_groups: AtomicBool::new(false),
             transactions: Mutex::default(),
             markers_end: watch::Sender::new(None),
             published: Mutex::default(),

@@ -171,7 +171,7 @@ impl GroupRuntime {
         if !state.offsets.is_empty()
             && let Machine::Classic(group) = &mut state.machine
         {
-            effects.extend(group.store_standalone(|| self.may_store_standalone(&handle.group)));
+            effects.extend(group.store_standalone(|| self.may_store_standalone(partition, &handle.group)));
         }
         let follow_up = state.perform(effects);
         let is_removed = follow_up.is_long_empty && self.has_nothing_to_keep(partition, &handle.group, &state);

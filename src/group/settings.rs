@@ -37,6 +37,8 @@ pub(crate) const PART_BYTES_MAX: usize = 234 * 1024;
 pub(crate) const INTENT_BYTES_MAX: usize = 1024 * 1024;
 /// Submissions of the committer that may be under way at once.
 pub(crate) const COMMITS_IN_FLIGHT_MAX: usize = 8;
+/// The most groups with only offsets that wait for Raft at once. Each stays awake, and shares the queue with rebalances.
+pub(crate) const STANDALONE_WRITES_MAX: usize = 256;
 /// A write that was not submitted yet may wait this many times as long as one that was.
 pub(crate) const UNSENT_WRITE_TIMEOUT_FACTOR: u64 = 6;
 /// Length of one offset's metadata in UTF-8, even if the configuration allows more: the record format has a 2-byte

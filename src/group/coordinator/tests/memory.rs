@@ -8,12 +8,13 @@ use crate::lag::Lags;
 use crate::lag_watch::positions;
 use crate::memory::GroupPools;
 use crate::offsets::requests::{OffsetCommit, OffsetWrite};
-use crate::settings::{EXPIRED_OFFSETS_PER_STEP_MAX, Settings};
+use crate::settings::{EXPIRED_OFFSETS_PER_STEP_MAX, STANDALONE_WRITES_MAX, Settings};
 use highwater_budget::{Pool, Share};
 use highwater_ids::{BrokerId, LeaderEpoch};
 use highwater_metadata::coordinator_memory::Claim;
 use highwater_metadata::group_memory::group_bytes;
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_metadata::levels::LEVEL_FEATURE;
 use std::sync::Arc;
 
 fn settings(bytes: usize) -> Settings {
@@ -169,4 +170,23 @@ async fn the_lag_of_living_groups_comes_first_and_idle_groups_take_turns() {
     let (first, _) = positions(runtime, &image, &none, 10_000, 0);
     let (second, kept) = positions(runtime, &image, &none.updated(&first, &Default::default(), &[]), 10_000, 1);
     assert_eq!((first.len(), second.len(), kept.by_group.len()), (2_001, 2_001, 2_000));
+}
+
+#[tokio::test]
+async fn groups_without_members_commit_without_a_quorum_and_are_stored_in_turns() {
+    let stage = Stage::with(settings(64 << 20)).await;
+    stage.cluster.edit(|image| image.features.extend([(LEVEL_FEATURE.to_string(), 6_i16)]));
+    stage.cluster.gate.send_replace(false);
+    let names = Vec::from_iter((0..3 * STANDALONE_WRITES_MAX).map(|number| format!("job-{number}")));
+    for name in &names {
+        stage.groups.commit_offsets(offsets(name, 1)).await.unwrap();
+    }
+    let awake = names.iter().filter(|name| !stage.groups.find(name).unwrap().unwrap().1.lock().machine.is_dormant());
+    assert_eq!(awake.count(), STANDALONE_WRITES_MAX);
+    stage.cluster.gate.send_replace(true);
+    until(|| {
+        stage.groups.runtime.store_deferred_groups();
+        names.iter().all(|name| stage.cluster.stored(name).is_some())
+    })
+    .await;
 }
