@@ -45,7 +45,7 @@ pub(crate) fn clocks(facts: &Facts) -> Vec<Finding> {
 
 pub(crate) fn disks(facts: &Facts) -> Vec<Finding> {
     let make_room = "Enlarge the disk, move replicas away, or lower retention.ms or retention.bytes of a large topic with \
-                     `highwater topic config set`.";
+                     `highwater topic config set`. Schedule topics ignore both; lower their segment.ms instead.";
     let mut found = Vec::new();
     for (node, directory) in facts.of_nodes().flat_map(|node| node.directories.iter().map(|one| (node.node, one))) {
         let (path, free, total) = (&directory.path, directory.free_bytes, directory.total_bytes);

@@ -11,6 +11,10 @@ use highwater_platform::{clock, disk, threads};
 use std::io;
 use std::sync::Arc;
 
+/// An active segment with only deleted records is removed from this size on. Streams and schedules empty their logs
+/// all the time, and a roll costs several files and syncs.
+const EMPTIED_BYTES_MIN: u64 = 1 << 20;
+
 /// The facts about a sealed segment by which retention decides.
 #[derive(Clone, Copy, Debug)]
 struct SegmentSummary {
@@ -66,7 +70,7 @@ impl PartitionLog {
     }
 
     fn retain(&mut self, now_ms: i64, high_watermark: Offset) -> io::Result<u64> {
-        if self.must_roll_by_time(now_ms)? {
+        if self.must_roll_emptied() || self.must_roll_by_time(now_ms)? {
             match self.roll() {
                 // On a full disk the sealed segments can still go.
                 Err(error) if !disk::is_transient(&error) => return Err(error),
@@ -102,6 +106,11 @@ impl PartitionLog {
             bytes -= oldest.bytes;
         }
         Ok(self.segments.len() - 1)
+    }
+
+    /// Whether the active segment has only deleted records, and is worth a roll to remove it.
+    fn must_roll_emptied(&self) -> bool {
+        self.log_start() == self.log_end() && self.active().size() >= EMPTIED_BYTES_MIN && self.context.files.may_hold()
     }
 
     /// Whether the active segment must be rolled. It must if it is older than segment.ms, by the clock or by its

@@ -187,6 +187,25 @@ fn retention_drops_whole_segments_below_the_high_watermark() {
     assert_eq!(batches_in(&reader_bytes(&log)).len(), 1);
 }
 
+#[test]
+fn retention_frees_a_large_active_segment_whose_records_are_all_deleted() {
+    let (_data, folder) = new_folder(false);
+    let mut log = open(&folder, LogConfig { delete: false, ..config() });
+    let purge = |log: &mut PartitionLog, start: i64| {
+        log.advance_log_start(Offset(start)).unwrap();
+        log.apply_retention(0, ALL).unwrap()
+    };
+    append(&mut log, Batch::at(0), 0);
+    assert_eq!(purge(&mut log, 1), 0, "a small one stays");
+    append(&mut log, Batch::at(0).producer(7, 0, 0).records(2).value(vec![0; 1 << 19]), 0);
+    assert_eq!(purge(&mut log, 2), 0, "a record is left");
+    assert!(purge(&mut log, 3) > 1 << 20);
+    assert_eq!((log.size_bytes(), log.producers.len()), (0, 1));
+    drop(log);
+    let log = open(&folder, config());
+    assert_eq!((log.log_start(), log.log_end()), (Offset(3), Offset(3)));
+}
+
 fn reader_bytes(log: &PartitionLog) -> Vec<u8> {
     log.reader().read(log.log_start(), 1 << 20, ALL, true).unwrap().bytes.to_vec()
 }
