@@ -104,6 +104,13 @@ enum Refusal {
     Hidden(String),
 }
 
+impl Refusal {
+    /// Skipping uses a letter up, so it is bad advice if only a permission is missing.
+    fn skip_hint(&self) -> &'static str {
+        if matches!(self, Refusal::Hidden(_)) { "" } else { ". To pass it, add --skip-refused" }
+    }
+}
+
 /// The records of one step, which all go to one topic.
 struct Output {
     target: Arc<OpenTopic>,
@@ -224,7 +231,7 @@ impl Sender {
     /// Skips the letter, or fails.
     fn refuse(&mut self, letter: &str, refusal: &Refusal) -> anyhow::Result<()> {
         if !self.rules.skips_refused {
-            bail!("cannot send {letter}: {refusal}. To pass it, add --skip-refused");
+            bail!("cannot send {letter}: {refusal}{}", refusal.skip_hint());
         }
         self.report.refused += 1;
         if self.report.refused <= NAMED_MAX {
@@ -330,5 +337,16 @@ impl Output {
         self.confirmed.push(acked);
         self.producer = Some(producer);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Refusal;
+
+    #[test]
+    fn a_missing_permission_is_no_reason_to_skip_a_letter() {
+        assert_eq!(Refusal::Hidden("jobs".into()).skip_hint(), "");
+        assert!(Refusal::TopicGone.skip_hint().contains("--skip-refused"));
     }
 }
