@@ -130,7 +130,7 @@ pub(crate) async fn run(
 
     Hold { is_copied: true, ..hold }.renew(bucket, name).await.map_err(refused)?;
     cluster.parts.current_image().await?;
-    readers::mark(&cluster, hold.target, groups).await?;
+    readers::mark(&cluster, hold.target, groups, *name == request.topic).await?;
     for partitions in restore::partitions(&contents, &cluster.parts.image(), replicas_max).map_err(refused)? {
         claim::submit(&cluster, BucketChange::RestoreTopic(partitions)).await?;
     }

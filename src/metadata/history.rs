@@ -73,13 +73,28 @@ pub struct History {
 
 /// Lists the groups that begin a restored topic at its oldest record. Returns `None` without any.
 pub fn former_readers(topic: TopicId, groups: &BTreeSet<String>, restored_ms: i64) -> Option<FormerReaders> {
-    let listed = groups.iter().filter(|_| groups.len() <= FORMER_READERS_MAX);
-    let digests = BTreeSet::from_iter(listed.map(|group| digest(group.as_str())));
     let partition = Some(key_of(TopicPartition::new(topic, 0)));
-    (!groups.is_empty()).then(|| FormerReaders { partition, restored_ms, groups: Vec::from_iter(digests) })
+    (!groups.is_empty()).then(|| FormerReaders {
+        partition,
+        restored_ms,
+        groups: group_digests(groups),
+        with_progress: Vec::new(),
+    })
+}
+
+/// Returns a list of [`FormerReaders`], which is empty if the groups are too many.
+pub fn group_digests(groups: &BTreeSet<String>) -> Vec<u64> {
+    let listed = groups.iter().filter(|_| groups.len() <= FORMER_READERS_MAX);
+    Vec::from_iter(BTreeSet::from_iter(listed.map(|group| digest(group.as_str()))))
 }
 
 impl History {
+    /// Whether the topic was restored under its old name, and its backup has progress of the group.
+    pub fn was_read_by(&self, topic: TopicId, group: &str) -> bool {
+        let readers = self.former_readers.get(&TopicPartition::new(topic, 0));
+        readers.is_some_and(|it| it.with_progress.binary_search(&digest(group)).is_ok())
+    }
+
     /// Returns the time at which the topic was restored on its own, if the group existed before that.
     pub fn restored_for(&self, topic: TopicId, group: &str) -> Option<i64> {
         let FormerReaders { groups, restored_ms, .. } = self.former_readers.get(&TopicPartition::new(topic, 0))?;

@@ -336,5 +336,8 @@ fn a_stopped_share_group_gets_the_jobs_of_its_restored_queue() {
     records(&cluster, "jobs --share workers --max 1");
     run(&cluster, "highwater group config unset workers share.auto.offset.reset; highwater tier sync");
     run(&cluster, "highwater topic delete jobs --yes; highwater cluster restore --topic jobs --yes");
+    wait_for_success(&cluster, "highwater topic purge jobs --dry-run | grep '3 jobs .* share group workers'");
+    run(&cluster, "highwater cluster restore --topic jobs --as copy --yes");
+    assert!(!run(&cluster, "highwater topic purge copy --dry-run").contains("workers"));
     assert_eq!(records(&cluster, "jobs --share workers --max 3")[2]["value"], "3");
 }

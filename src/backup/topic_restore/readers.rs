@@ -4,7 +4,7 @@ use crate::cluster::TierCluster;
 use crate::source::Source;
 use highwater_ids::TopicId;
 use highwater_metadata::command::ConfigResource;
-use highwater_metadata::history::{HistoryChange, former_readers};
+use highwater_metadata::history::{FormerReaders, HistoryChange, former_readers, group_digests};
 use highwater_metadata::intent::Intent;
 use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
@@ -22,14 +22,21 @@ pub(super) fn saved_in(source: &Source, topic: &str) -> BTreeSet<String> {
 }
 
 /// Stores these groups and the present ones. The topic must come later, because running consumers begin it at once.
-pub(super) async fn mark(cluster: &TierCluster, topic: TopicId, mut groups: BTreeSet<String>) -> Result<(), Status> {
+pub(super) async fn mark(
+    cluster: &TierCluster,
+    topic: TopicId,
+    mut groups: BTreeSet<String>,
+    keeps_name: bool,
+) -> Result<(), Status> {
+    let with_progress = if keeps_name { group_digests(&groups) } else { Vec::new() };
     let image = cluster.parts.image();
     groups.extend(image.groups.groups.keys().cloned());
     groups.extend(image.configs.overrides.keys().filter_map(|resource| match resource {
         ConfigResource::Group(name) => Some(name.clone()),
         _ => None,
     }));
-    let former_readers = former_readers(topic, &groups, clock::wall_ms());
+    let former_readers =
+        former_readers(topic, &groups, clock::wall_ms()).map(|all| FormerReaders { with_progress, ..all });
     if former_readers.is_none() || !image.allows(Feature::Forks) || image.topic(topic).is_some() {
         return Ok(());
     }

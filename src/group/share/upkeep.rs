@@ -36,14 +36,17 @@ impl Coordinator {
 
 impl GroupRuntime {
     /// Starts a new topic at offset 0 in the groups that subscribe to it already. All its records are newer than the
-    /// subscription, and `latest` would skip those that arrive before the first load.
+    /// subscription, and `latest` would skip those that arrive before the first load. A restored topic also
+    /// starts in the groups that had read it, so that its jobs are counted while their workers are stopped.
     pub(crate) fn begin_created_topic(&self, id: TopicId) {
         let image = self.image();
         let Some(topic) = image.topic(id) else { return };
         for (ref partition, handle) in self.share_groups(&image) {
             let mut state = handle.lock();
             let is_subscribed = matches!(&state.machine, Machine::Share(group) if group.subscribes_to(&topic.name));
-            if !is_subscribed || state.offsets.shares.has_topic(id) {
+            let is_reader =
+                is_subscribed || (image.history.was_read_by(id, &handle.group) && check_share_group(&state).is_ok());
+            if !is_reader || state.offsets.shares.has_topic(id) {
                 continue;
             }
             let (count, start) = (topic.partitions.len(), (Offset::ZERO, fresh_state_epoch(partition)));
