@@ -363,3 +363,19 @@ fn copied_offsets_outlast_their_retention_in_a_pause_and_an_outage() {
     wait_offset(&west, "younger", "own", None);
     assert_eq!(["paused", "lost"].map(|name| offset(&west, name, name)), [Some(5); 2]);
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_group_that_is_deleted_after_a_drill_gets_the_offsets_of_its_other_topics() {
+    let (east, west) = (Site::start("drill-group-east", 1), Site::start("drill-group-west", 1));
+    east.run("for name in t q; do highwater topic create $name --partitions 1; seq 10 | highwater produce $name; done");
+    commit(&east.cluster, "g", "q", 5);
+    west.run(&format!("highwater mirror create l --source {} --topics '.*' --groups '.*'", east.bootstrap()));
+    wait_offset(&west, "g", "q", Some(5));
+    west.run("highwater mirror failover l t --yes; highwater consume t --group g --from-beginning --until-end");
+    west.run("highwater mirror delete l t; highwater topic delete t --yes");
+    commit(&east.cluster, "g", "q", 8);
+    west.wait_for("highwater mirror status l | grep 'highwater group delete'");
+    west.wait_for("highwater group delete g --yes");
+    wait_offset(&west, "g", "q", Some(8));
+}

@@ -183,3 +183,22 @@ fn a_copy_keeps_its_retention_while_the_source_holds_its_deletions() {
     east.run("highwater topic config set t retention.ms=-1");
     assert!(west.wait_for("highwater mirror promote l").contains("on hold at the source"));
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_link_names_the_revoked_acls_that_a_drill_has_left() {
+    let script = format!("{CREATE}; for user in early late anew; do highwater acl add $user may read topic t; done");
+    let (east, west) = linked("drill-acls", [1, 1], &script);
+    west.run("highwater mirror failover l --yes; highwater mirror delete l; highwater topic delete t --yes");
+    west.run("highwater acl remove anew may read topic t");
+    east.run("highwater acl remove early may read topic t");
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    west.wait_for("highwater acl list | grep anew");
+    east.run("for user in anew late; do highwater acl remove $user may read topic t; done");
+    wait_problem(&west, "User:late on t, and 0 more");
+    let said = west.wait_for("highwater mirror verify l");
+    assert!(said.contains("'early may read topic t'") && said.contains("'late may read topic t'"), "{said}");
+    assert!(!west.run("highwater acl list").contains("anew"));
+    west.run("highwater acl remove late may read topic t");
+    assert!(!west.wait_for("highwater mirror promote l").contains("User:late"));
+}

@@ -5,7 +5,8 @@
 //! receipt and is missing was revoked here, and is not added again.
 //!
 //! A former source has the originals of its new source's ACLs. So a reversed link also removes an ACL that has only a
-//! receipt, unless the clients of other topics depend on it.
+//! receipt, unless the clients of other topics depend on it. Other links cannot tell whether such an ACL is this
+//! cluster's own or was left by a deleted link. They keep its receipt and report it until it is removed here.
 
 use highwater_metadata::access::acl::{
     Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,
@@ -13,7 +14,8 @@ use highwater_metadata::access::acl::{
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{Link, MirrorState, RECEIPT_PREFIX};
+use highwater_metadata::image::mirrors::{Link, MirrorState, MirrorTopic, RECEIPT_PREFIX};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
@@ -27,6 +29,8 @@ pub(crate) struct AclChanges {
     pub old_receipts: Vec<Acl>,
     /// New denials of the source that would lock out clients that have moved here.
     pub lockouts: Vec<Acl>,
+    /// The source has removed these, but they were here before the link.
+    pub leftovers: Vec<Acl>,
 }
 
 /// The topics, principals and groups that have left the source. Their team may now clean up there.
@@ -56,14 +60,17 @@ impl AclChanges {
             }
             changes.new_receipts.push(receipt(acl));
         }
-        let staying = MovedClients::beside_reversal(image, link);
+        let (staying, is_reversed) = (LazyCell::new(|| MovedClients::beside(image, link)), is_reversed(image, link));
         for entry in link.copied_acls.iter().filter(|entry| is_in_scope(entry)) {
             match entry.entry.host.strip_prefix(RECEIPT_PREFIX) {
                 Some(host) if !source.contains(&with_host(entry, host.into())) => {
-                    changes.old_receipts.push(entry.clone());
                     let acl = with_host(entry, host.into());
-                    if staying.as_ref().is_some_and(|it| !it.depend_on(&acl)) && !link.copied_acls.contains(&acl) {
-                        changes.removed.push(acl);
+                    let is_left = !link.copied_acls.contains(&acl) && exists(image, &acl) && !staying.depend_on(&acl);
+                    if is_left && !is_reversed {
+                        changes.leftovers.push(acl);
+                    } else {
+                        changes.old_receipts.push(entry.clone());
+                        changes.removed.extend(is_left.then_some(acl));
                     }
                 }
                 None if !source.contains(entry) && !moved.depend_on(entry) => changes.removed.push(entry.clone()),
@@ -86,18 +93,12 @@ impl<'a> MovedClients<'a> {
         MovedClients::of_topics(image, link, topics)
     }
 
-    /// Returns the clients of all topics that the link does not mirror. `None` unless it mirrors a reversed topic.
-    pub(super) fn beside_reversal(image: &'a Image, link: &Link) -> Option<MovedClients<'a>> {
-        let mirrors = || {
-            image
-                .mirrors
-                .topics_of(&link.name)
-                .filter(|(_, it)| !it.is_promoted() && it.state != MirrorState::FailingOver)
-        };
-        mirrors().find(|(_, topic)| topic.partitions.iter().any(|it| it.reversal.is_some()))?;
-        let mirrored = BTreeSet::from_iter(mirrors().map(|(id, _)| id));
+    /// Returns the clients of all topics that the link does not mirror.
+    pub(super) fn beside(image: &'a Image, link: &Link) -> MovedClients<'a> {
+        let mirrors = image.mirrors.topics_of(&link.name).filter(|(_, topic)| is_mirror(topic));
+        let mirrored = BTreeSet::from_iter(mirrors.map(|(id, _)| id));
         let others = image.topics.values().filter(|topic| !mirrored.contains(&topic.id) && !is_internal(&topic.name));
-        Some(MovedClients::of_topics(image, link, others.map(|topic| topic.name.as_str()).collect()))
+        MovedClients::of_topics(image, link, others.map(|topic| topic.name.as_str()).collect())
     }
 
     fn of_topics(image: &'a Image, link: &Link, topics: BTreeSet<&'a str>) -> MovedClients<'a> {
@@ -127,6 +128,16 @@ impl<'a> MovedClients<'a> {
             acl.pattern.resource_type == ResourceType::Topic && acl.entry.operation != Operation::Write;
         acl.entry.permission == Permission::Deny && !protects_records && self.depend_on(acl)
     }
+}
+
+/// Whether the link mirrors a reversed topic.
+pub fn is_reversed(image: &Image, link: &Link) -> bool {
+    let mut topics = image.mirrors.topics_of(&link.name);
+    topics.any(|(_, topic)| is_mirror(topic) && topic.partitions.iter().any(|it| it.reversal.is_some()))
+}
+
+fn is_mirror(topic: &MirrorTopic) -> bool {
+    !topic.is_promoted() && topic.state != MirrorState::FailingOver
 }
 
 /// Whether the pattern matches one of the names.

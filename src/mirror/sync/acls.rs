@@ -1,6 +1,6 @@
 //! Copies the ACLs that clients of the mirrored topics and groups need, and removes those that the source revokes.
 
-pub use super::acl_changes::{MovedClients, exists};
+pub use super::acl_changes::{MovedClients, exists, is_reversed};
 pub use super::ban_marks::write_ban;
 
 use super::acl_changes::{AclChanges, covers};
@@ -69,10 +69,10 @@ impl SourceAcls {
         found
     }
 
-    /// Returns the permissions that only a former source has. They may have been revoked while the other cluster took
-    /// the writes. Each comes with whether the clients of other topics depend on it.
+    /// Returns the permissions that only this cluster has. The source may have revoked them before the link began.
+    /// Each comes with whether the clients of other topics depend on it.
     pub fn only_here(&self, scope: &AclScope<'_>, image: &Image, link: &Link) -> Vec<(Acl, bool)> {
-        let Some(staying) = MovedClients::beside_reversal(image, link) else { return Vec::new() };
+        let staying = MovedClients::beside(image, link);
         let mut found = Vec::new();
         for (pattern, entries) in &image.access.acls {
             for entry in entries.iter().filter(|entry| entry.permission == Permission::Allow) {
@@ -168,7 +168,9 @@ pub async fn copy_and_find_revoked(
         return Ok(Vec::new());
     }
     let (image, revoked) = (context.quorum.image(), SourceAcls::of(&response.resources).acls);
-    let Some(stored) = image.mirrors.links.get(link) else { return Ok(Vec::new()) };
+    let Some(stored) = image.mirrors.links.get(link).filter(|it| is_reversed(&image, it)) else {
+        return Ok(Vec::new());
+    };
     let mut only_here = found.only_here(&AclScope::of_link(&image, link, selection), &image, stored);
     only_here.retain(|(acl, _)| revoked.contains(acl));
     Ok(only_here)
@@ -214,7 +216,7 @@ pub(crate) async fn copy(
     let image = context.quorum.image();
     let Some(stored) = image.mirrors.links.get(link) else { return Ok(Vec::new()) };
     let scope = AclScope::of_link(&image, link, selection);
-    let AclChanges { added, removed, new_receipts, old_receipts, lockouts } =
+    let AclChanges { added, removed, new_receipts, old_receipts, lockouts, mut leftovers } =
         AclChanges::of(&image, stored, &found.acls, |acl| scope.has(acl) && found.would_list(acl));
     let note = |added: &[Acl], removed: &[Acl]| {
         let (added, removed) = (added.to_vec(), removed.to_vec());
@@ -246,7 +248,17 @@ pub(crate) async fn copy(
             lockouts.len() - 1
         )
     });
-    let mut only_here = found.only_here(&scope, &image, stored);
+    leftovers.retain(|acl| !found.withheld.contains_key(acl));
+    let leftover = leftovers.first().map(|Acl { pattern, entry }| {
+        format!(
+            "the source has removed an ACL that still applies here, because this link did not add it ({} on {}, and \
+             {} more); use `highwater acl remove`. If this cluster needs it, add it again once this message is gone",
+            entry.principal,
+            pattern.name,
+            leftovers.len() - 1
+        )
+    });
+    let mut only_here = if is_reversed(&image, stored) { found.only_here(&scope, &image, stored) } else { Vec::new() };
     only_here.retain(|(acl, is_needed)| !is_needed && !removed.contains(acl));
     let revoked = only_here.first().map(|(Acl { pattern, entry }, _)| {
         format!(
@@ -257,7 +269,10 @@ pub(crate) async fn copy(
             only_here.len() - 1
         )
     });
-    Ok([found.withheld_problem(&scope, &context.quorum.image()), lockout, revoked].into_iter().flatten().collect())
+    Ok([found.withheld_problem(&scope, &context.quorum.image()), lockout, leftover, revoked]
+        .into_iter()
+        .flatten()
+        .collect())
 }
 
 #[cfg(test)]

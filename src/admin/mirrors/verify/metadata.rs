@@ -200,11 +200,13 @@ impl Comparison<'_> {
         }
         let theirs = acls::describe(&self.source).await?;
         let scope = AclScope { topics: topics.keys().map(String::as_str).collect(), selection: &self.selection };
+        let is_reversed = acls::is_reversed(&self.image, &self.link);
         for (acl, is_needed) in theirs.iter().flat_map(|theirs| theirs.only_here(&scope, &self.image, &self.link)) {
             let extra = format!("only this cluster has '{}'", sentence::write(&acl));
             match is_needed {
                 true => outcome.note("ACLs", format!("{extra}; the clients of its other topics may need it")),
-                false => outcome.differs("ACLs", format!("{extra}; the source may have revoked it")),
+                false if is_reversed => outcome.differs("ACLs", format!("{extra}; the source may have revoked it")),
+                false => outcome.note("ACLs", format!("{extra}; remove it if the source has revoked it")),
             }
         }
         let theirs = theirs.unwrap_or_default();
