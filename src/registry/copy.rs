@@ -65,6 +65,8 @@ pub struct CopyReport {
     pub conflict_count: u64,
     /// Versions and configs that are not copied as the source has them.
     pub warnings: Vec<String>,
+    /// Describes this registry's own versions whose numbers a link's source has used or will use.
+    pub blockers: Vec<String>,
 }
 
 impl Copied {
@@ -198,9 +200,28 @@ pub(crate) fn plan(
     }
     if origin.is_link() {
         plan.mark_vanished(view, copied)?;
+        plan.report.blockers = blockers(view, copied);
     }
     plan.settings(copied);
     Ok((plan.edits, plan.view.schemas, plan.report))
+}
+
+fn blockers(view: &View, copied: &Copied) -> Vec<String> {
+    let mut found = Vec::new();
+    for (name, subject) in &view.schemas.subjects {
+        let Some(newest) = copied.versions_of(name).next_back().and_then(|entry| entry.version) else { continue };
+        for own in subject.versions.values().filter(|version| !version.is_mirrored) {
+            let theirs = copied.versions.get(&(name.to_string(), own.version));
+            if found.len() < REMARKS_MAX && theirs.map_or(own.version > newest, |theirs| theirs.id != Some(own.id)) {
+                found.push(format!(
+                    "version {} of '{}' is this cluster's own, and blocks the source's version with that number",
+                    own.version,
+                    name.escape_debug()
+                ));
+            }
+        }
+    }
+    found
 }
 
 /// Tells whether a link's source was wiped or replaced. Its clients then register again, and some get their old ids by

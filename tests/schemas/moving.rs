@@ -206,6 +206,30 @@ fn a_link_keeps_a_schema_whose_version_number_the_source_uses_again() {
     ]);
 }
 
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_link_names_the_version_that_a_drill_has_left() {
+    if !have("curl", &["--version"]) {
+        return;
+    }
+    let (_here, _other, shell) = pair("schemas-drill");
+    shell.write("env", r#"relink() { highwater mirror create old --source $OTHER_KAFKA --topics t --replace "$@"; }"#);
+    shell.play(&[
+        ("other post a long.avsc; other highwater topic create t --partitions 1", ""),
+        (r#"other rest PUT /config/a '{"compatibility": "NONE"}'; relink --schemas $OTHER_URL"#, ""),
+        ("highwater mirror failover old --yes; post a string.avsc", r#""version":2"#),
+        ("highwater mirror delete old; highwater topic delete t --yes", ""),
+        ("relink --schemas $OTHER_URL", "version 2 of 'a' is this cluster's own"),
+        ("~highwater mirror status old", "--permanent"),
+        ("!highwater mirror verify old --wait 1s", "--permanent"),
+        ("other post a order.avsc", r#""id":2"#),
+        ("!highwater mirror promote old --timeout 1s", "--permanent"),
+        ("relink; highwater schema delete a --version 2; highwater schema delete a --version 2 --permanent --yes", ""),
+        ("relink --schemas $OTHER_URL", ""),
+        ("~highwater mirror verify old", "2 schema versions"),
+    ]);
+}
+
 /// Serves two versions with sorted keys and short numbers, of which the first is deleted. As in Karapace,
 /// `deleted=true` hides that one, and each subject seems to have a mode. Once `is_wiped` is set, it has other schemas.
 fn serve_odd_registry(listener: TcpListener, is_wiped: Arc<AtomicBool>) {

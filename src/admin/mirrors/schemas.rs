@@ -47,6 +47,9 @@ pub(crate) async fn check(links: &Links, name: &str, settings: &LinkSettings, is
             for conflict in &planned.conflicts {
                 report.add(Severity::Error, "schemas", "", format!("Cannot copy {conflict}."), remedy);
             }
+            for blocker in &planned.blockers {
+                report.add(Severity::Warning, "schemas", "", format!("The {blocker}."), schemas::BLOCKER_REMEDY);
+            }
             for warning in &planned.warnings {
                 report.add(
                     Severity::Warning,

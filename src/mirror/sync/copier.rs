@@ -100,9 +100,13 @@ impl Copier {
 
     /// Copies the source's schema registry now, if the link follows one. Fails if a version cannot be copied.
     pub async fn copy_schemas(&self, link: &Link, round: Round) -> Result<(), SyncError> {
-        match self.schemas_round(link, round).await?.conflicts.first() {
-            Some(conflict) => Err(SyncError::Local(format!("cannot copy {conflict}"))),
-            None => Ok(()),
+        let report = self.schemas_round(link, round).await?;
+        match (report.conflicts.first(), report.blockers.first()) {
+            (Some(conflict), Some(blocker)) => {
+                Err(SyncError::Local(format!("cannot copy {conflict}; {blocker}. {}", schemas::BLOCKER_REMEDY)))
+            }
+            (Some(conflict), None) => Err(SyncError::Local(format!("cannot copy {conflict}"))),
+            (None, _) => Ok(()),
         }
     }
 
@@ -222,10 +226,11 @@ impl Copier {
             }
             if let Some(link) = self.running_link(name).filter(|_| self.is_first_broker()) {
                 let round = if began >= full_at { Round::Full } else { Round::Quick };
-                problems.extend(self.schemas_round(&link, round).await.map_or_else(
-                    |error| vec![error.to_string()],
-                    |report| report.conflicts.iter().map(|conflict| format!("cannot copy {conflict}")).collect(),
-                ));
+                problems.extend(
+                    self.schemas_round(&link, round)
+                        .await
+                        .map_or_else(|error| vec![error.to_string()], |report| schemas::problems(&report)),
+                );
                 if round == Round::Full {
                     full_at = began + (clock::now() - began) * FULL_SCHEMAS_PAUSE_FACTOR;
                 }

@@ -31,6 +31,17 @@ const READ_TIMEOUT: Duration = Duration::from_secs(600);
 /// The pause after an empty response of a source that throttles.
 const EMPTY_PAUSE: Duration = Duration::from_millis(200);
 
+/// The way to remove one of [`CopyReport::blockers`], although a link makes the registry read-only.
+pub const BLOCKER_REMEDY: &str = "If records still need it, first `highwater schema import` it at the source. Run \
+    `highwater mirror create --replace` without --schemas, then `highwater schema delete SUBJECT --version N` without \
+    and with --permanent, and replace the link again with --schemas.";
+
+/// Returns the first blocker with its remedy, and then the conflicts.
+pub(super) fn problems(report: &CopyReport) -> Vec<String> {
+    let blocker = report.blockers.first().map(|blocker| format!("{blocker}. {BLOCKER_REMEDY}"));
+    blocker.into_iter().chain(report.conflicts.iter().map(|conflict| format!("cannot copy {conflict}"))).collect()
+}
+
 pub fn is_url(schemas: &str) -> bool {
     schemas.contains("://")
 }

@@ -13,7 +13,7 @@ use highwater_mirror::source::offsets::OffsetQuery;
 use highwater_mirror::sync::acls::{self, AclScope, MovedClients};
 use highwater_mirror::sync::configs;
 use highwater_mirror::sync::error::SyncError;
-use highwater_mirror::sync::schemas::Round;
+use highwater_mirror::sync::schemas::{BLOCKER_REMEDY, Round};
 use highwater_mirror::sync::selection::{Selection, is_brokers_topic};
 use highwater_proto::admin::{MirrorSourceEnd, VerifyMirrorMetadataRequest, VerifyMirrorMetadataResponse};
 use highwater_text::words::{counted, listed, named};
@@ -183,6 +183,9 @@ impl Comparison<'_> {
                     .conflicts
                     .iter()
                     .for_each(|conflict| outcome.differs("schemas", format!("cannot copy {conflict}")));
+                for blocker in &report.blockers {
+                    outcome.differs("schemas", format!("{blocker}. {BLOCKER_REMEDY}"));
+                }
                 if report.copied > 0 {
                     outcome.differs("schemas", format!("this cluster is {} behind", counted(report.copied, "version")));
                 }
