@@ -19,6 +19,8 @@ use highwater_metadata::mirror_change::{MirrorChange, ReversedTopic, TopicOrigin
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The one reason for leaving a topic out that needs no remedy.
+pub const MIRROR_ALREADY: &str = "is a mirror of the other cluster already";
 const NO_COPY: &str = "has a namesake in the other cluster that is no copy of this one";
 const PROMOTED_HERE: &str = "was promoted here last. If production has moved here, send the command to the other \
     cluster. If it has stayed there, as in a drill, copy the topic again: in this cluster, save its own records, \
@@ -236,7 +238,7 @@ impl ReversePlan {
             return Err(NO_COPY);
         }
         if !mirror.partitions.iter().any(|partition| partition.reversal.is_some() || partition.has_parted()) {
-            return Err("is a mirror of the other cluster already");
+            return Err(MIRROR_ALREADY);
         }
         check_partitions(ours, theirs)?;
         for (index, partition) in (0..).zip(&mirror.partitions) {

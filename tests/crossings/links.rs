@@ -107,6 +107,7 @@ fn a_mirror_says_where_its_recovered_source_parts_and_follows_it() {
         TOPICS.iter().all(|(topic, _)| named(&status["topics"], topic).to_string().contains("part at offset 100"))
     });
     assert_cut_and_copied(&west, &east, 110);
+    east.wait_for("highwater cluster hold release --yes");
     west.wait_for("highwater mirror promote l");
 }
 

@@ -183,3 +183,20 @@ fn a_reversal_names_the_commits_results_and_letters_outside_of_its_tails() {
     assert_refused(&refused, "transactions within the offsets 3 to 3 of partition 0");
     assert_refused(&refused, "groups new, queue: It keeps progress");
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_without_a_cut_names_the_workers_that_still_run() {
+    let (east, west) = (Site::start("reversals-workers-east", 1), Site::start("reversals-workers-west", 1));
+    east.run(
+        "highwater topic create jobs --partitions 1; seq 3 | highwater produce jobs
+        highwater group config set jobs:workers share.auto.offset.reset=earliest
+        highwater consume jobs --share jobs:workers --max 3",
+    );
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    west.wait_for("highwater mirror promote l");
+    let queue = Queue::open(&east.bootstrap(), "jobs");
+    queue.heartbeat(&queue.join_request("worker")).unwrap();
+    let said = reverse(&east, &west, "");
+    assert!(said.contains("It has workers here"), "{said}");
+}

@@ -2,7 +2,7 @@
 
 use super::table::events::recover_from_first_node;
 use super::table::site::Site;
-use crate::mirror::support::{assert_refused, create_link, mirror, read, wait_status};
+use crate::mirror::support::{assert_refused, committed, create_link, mirror, read, wait_status};
 
 const CREATE: &str = "highwater topic create t --partitions 1";
 
@@ -57,6 +57,7 @@ fn a_link_neither_shortens_nor_purges_a_protected_copy() {
     east.run("highwater topic config set t retention.ms=3600000");
     assert!(copied_configs(&east, &west).contains("retention.ms=604800000"));
     assert_refused(&mirror(&west.cluster, &["promote", "l"]), "protected");
+    wait_problem(&west, "still deletes the records that expire");
     west.run("highwater topic config set t highwater.protected=false");
     west.wait_for("highwater topic describe t | grep retention.ms=3600000");
 
@@ -181,7 +182,55 @@ fn a_copy_keeps_its_retention_while_the_source_holds_its_deletions() {
     assert!(copied_configs(&east, &west).contains("retention.ms=-1"));
     assert_refused(&mirror(&west.cluster, &["promote", "l"]), "on hold");
     east.run("highwater topic config set t retention.ms=-1");
-    assert!(west.wait_for("highwater mirror promote l").contains("on hold at the source"));
+    assert_refused(&mirror(&west.cluster, &["promote", "l"]), "on hold at the source");
+    east.run("highwater cluster hold release --yes");
+    west.wait_for("highwater mirror promote l");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_copy_that_is_created_during_a_hold_keeps_everything_until_the_release() {
+    let (east, west) = (Site::start("held-new-east", 3), Site::start("held-new-west", 1));
+    east.run("for t in t u; do highwater topic create $t --partitions 1 --config retention.ms=3600000; done");
+    east.wait_whole();
+    east.cluster.stop(1);
+    recover_from_first_node(&east);
+    create_link(&west.cluster, &east.bootstrap(), "l", ".*");
+    assert!(copied_configs(&east, &west).contains("retention.ms=-1"));
+    assert_refused(&mirror(&west.cluster, &["promote", "l"]), "on hold at the source");
+    west.run("highwater mirror failover l u --yes");
+    east.run("highwater cluster hold release --yes");
+    west.wait_for("highwater topic describe t | grep retention.ms=3600000");
+    assert!(west.run("highwater topic describe u").contains("retention.ms=-1"));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_offsets_of_a_recreated_topic_do_not_reach_the_old_copy() {
+    let fill = format!("{CREATE}; seq 30 | highwater produce t; highwater consume t --group g --from-beginning --max");
+    let (east, west) = linked("recreated", [1, 1], &format!("{fill} 5"));
+    wait_status(&west.cluster, "l", "the group is copied", |status| status["groups"][0]["state"] == "copied");
+    east.run(&format!("highwater topic delete t --yes; {fill} 25"));
+    wait_status(&west.cluster, "l", "the copy stops", |status| status["topics"][0]["state"] == "stopped");
+    west.run("highwater mirror failover l --yes");
+    assert_eq!(committed(&west.bootstrap(), "g", "t").map(|it| it.0), Some(5));
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_cut_warns_once_of_a_group_and_not_of_a_healthy_mirror() {
+    let each = |command: &str| format!("for t in t u; do {command}; done");
+    let fill = each("seq 5 | highwater produce $t");
+    let create = each("highwater topic create $t --partitions 1");
+    let (east, west) = linked("quiet-cut", [1, 1], &format!("{create}; {fill}"));
+    ["t", "u"].into_iter().for_each(|topic| wait_records(&west, topic, 5));
+    west.run("highwater mirror failover l --yes; highwater topic create healthy --partitions 1");
+    east.run(&format!("{fill}; {}", each("highwater consume $t --group g --from-beginning --max 10")));
+    create_link(&east.cluster, &west.bootstrap(), "l", "healthy");
+    east.wait_for("highwater topic describe healthy");
+    let said = east.run("highwater mirror reverse l --topics '.*' --cut-tail");
+    assert_eq!(said.matches("It is moved back").count(), 1, "{said}");
+    assert!(said.contains("behind the cut in topics t and u") && !said.contains("Correct that"), "{said}");
 }
 
 #[test]

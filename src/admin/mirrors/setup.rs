@@ -10,6 +10,7 @@ use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_mirror::check::{Check, Report, Severity};
+use highwater_mirror::reverse::MIRROR_ALREADY;
 use highwater_mirror::sync::schemas::Round;
 use highwater_mirror::sync::selection::UNDERSCORED_TOPICS;
 use highwater_mirror::sync::{acls, ban_marks};
@@ -88,7 +89,7 @@ pub(crate) async fn reverse(
     date_after_groups(links, &selection, &mut plan).await?;
     let names = Vec::from_iter(plan.topics.iter().map(|(name, _)| name.clone()));
     let mut report = Report { source_cluster_id: plan.source_cluster_id.clone(), topics: names, ..Report::default() };
-    for (topic, reason) in &plan.left_out {
+    for (topic, reason) in plan.left_out.iter().filter(|(_, reason)| *reason != MIRROR_ALREADY) {
         let problem = format!("It is not reversed, because it {reason}.");
         report.add(Severity::Warning, "topic", topic, problem, "Correct that, or leave it out with --exclude-topics.");
     }

@@ -96,7 +96,7 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
     if link.paused {
         return Err(refusal(format!("link '{}' is paused; resume it first", link.name)));
     }
-    let mut copied = loop {
+    let copied = loop {
         match schemas::copy_until(links, link, Round::Full, deadline)
             .and_then(|()| links.copier.copy_metadata(link))
             .await
@@ -108,10 +108,11 @@ async fn copy_metadata(links: &Links, link: &Link, names: &[String], deadline: I
     };
     let held = Vec::from_iter(copied.held.iter().filter(|topic| names.is_empty() || names.contains(topic)));
     if !held.is_empty() {
-        copied.left_behind.push(format!(
-            "deletions in {} are on hold at the source, but not here; check the retention here at once",
+        return Err(refusal(format!(
+            "deletions in {} are on hold at the source, and would begin here; correct the configs there, and run \
+             `highwater cluster hold release` there",
             named("topic", &held)
-        ));
+        )));
     }
     match copied.problems.iter().find(|(topic, _)| names.is_empty() || names.contains(topic)) {
         Some((topic, problem)) => Err(refusal(format!("topic {topic}: {problem}"))),

@@ -112,8 +112,8 @@ fn print_link(link: &MirrorLink, with_partitions: bool) -> anyhow::Result<()> {
             "active" => "stop it at the source",
             "behind" => "wait",
             "copied" => "start it here",
-            _ if group.remark.is_empty() => "none: it has run here",
-            _ => "none: it has run here; after a mere trial, use `highwater group delete`",
+            _ if group.remark.is_empty() => "none: it has run or was reset here",
+            _ => "none: it has run or was reset here; after a mere trial, use `highwater group delete`",
         };
         let step = if group.remark.is_empty() { step.into() } else { format!("{step} ({})", group.remark) };
         groups.row(vec![group.name.clone(), state, step]);

@@ -205,6 +205,21 @@ impl Fetcher {
                 (Err(error), _) | (_, Err(error)) => self.retry(one.copy.id, &error),
             }
         }
+        // The offsets were asked for by name, and the start of a recreated topic would delete records of the copy.
+        let mut risen = BTreeSet::new();
+        for (one, start, _) in &found {
+            risen.extend((*start > one.copy.meter.lock().source_start).then(|| one.copy.topic.to_string()));
+        }
+        if !risen.is_empty() {
+            let metadata = match self.source.metadata(Some(&Vec::from_iter(risen))).await {
+                Ok(metadata) => metadata,
+                Err(error) => return found.iter().for_each(|(one, ..)| self.retry(one.copy.id, &error)),
+            };
+            let image = self.context.quorum.image();
+            for (one, ..) in found.extract_if(.., |(one, ..)| metadata.has_replaced(&image, &one.copy.topic)) {
+                self.retry(one.copy.id, &SourceError::Unsettled(one.copy.topic.to_string()));
+            }
+        }
         self.follow_all(found, move |context, (one, start, end)| {
             (one.copy.id, one.copy.locate(context, one.source_epoch, start..end, confirms))
         })

@@ -2,6 +2,7 @@
 
 use super::error::SourceError;
 use highwater_ids::*;
+use highwater_metadata::image::Image;
 use highwater_metadata::mirror_change::TopicOrigin;
 use highwater_platform::address::host_and_port;
 use highwater_wire::codec::HOLD_TAG;
@@ -66,6 +67,13 @@ impl SourceMetadata {
     /// Whether the source has put the deletions in this topic on hold, because its configs may be outdated.
     pub(crate) fn holds(&self, topic: &str) -> bool {
         self.topics.get(topic).is_some_and(|topic| topic.is_held)
+    }
+
+    /// Whether this name now belongs to another topic than the one that was copied. The copy stops only seconds later.
+    /// Values that were read by name are proven only by metadata that was read after them.
+    pub(crate) fn has_replaced(&self, image: &Image, topic: &str) -> bool {
+        let copy = image.topic_ids.get(topic).and_then(|id| image.mirrors.topics.get(id));
+        copy.zip(self.topics.get(topic)).is_some_and(|(copy, theirs)| !theirs.may_have_id(copy.source_topic_id))
     }
 
     /// Returns the leader of a partition, and its epoch.

@@ -112,7 +112,8 @@ impl HeldOffsets {
         Ok(())
     }
 
-    /// Leaves out the offsets in partitions whose source may have forked. A group would skip the copy's records with them.
+    /// Leaves out the offsets in partitions whose source was recreated or may have forked. A group would skip the
+    /// copy's records with them.
     fn release(&mut self, offsets: OffsetsByGroup, ends: &BTreeMap<PartitionName, PartitionEnds>) {
         for (group, mut offsets) in offsets {
             offsets.retain(|it| ends.get(&(it.topic.clone(), it.partition)).is_none_or(|ends| ends.here.is_some()));
@@ -200,6 +201,7 @@ pub(super) async fn read_ends(
     for ((name, source_stable), source) in partitions.into_iter().zip(stable_ends).zip(source_ends) {
         let here = match id_of(&name) {
             Some(id) if image.mirrors.partition(id).is_some_and(MirrorPartition::has_parted) => None,
+            Some(_) if metadata.has_replaced(&image, &name.0) => None,
             Some(id) => {
                 // The source names its end only if this epoch is still its present one.
                 let epoch = metadata.leader(&name.0, name.1).ok().filter(|_| source.is_ok()).map(|(_, epoch)| epoch);

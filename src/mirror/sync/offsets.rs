@@ -13,7 +13,7 @@ use super::source_groups::{self, ListedGroup};
 use crate::source::client::Source;
 use futures::future::join_all;
 use highwater_ids::{BrokerId, TopicPartition};
-use highwater_metadata::image::mirrors::Link;
+use highwater_metadata::image::mirrors::{Link, StopReason};
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -136,8 +136,12 @@ impl OffsetCopier {
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
-        if is_final {
+        if let Some(topics) = sealed_topics {
             source_groups::confirm_coordinators(source, &metadata).await?;
+            let (after, image) = (source.metadata(Some(topics)).await?, context.quorum.image());
+            if let Some(name) = topics.iter().find(|name| after.has_replaced(&image, name)) {
+                return Err(SyncError::Local(format!("topic {name}: {}", StopReason::TopicReplaced)));
+            }
         }
 
         let image = context.quorum.image();

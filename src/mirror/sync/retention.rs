@@ -10,6 +10,7 @@ use super::error::SyncError;
 use crate::source::client::Source;
 use crate::source::metadata::SourceMetadata;
 use crate::source::offsets::OffsetQuery;
+use highwater_config::schedule;
 use highwater_config::topic::{CLEANUP_POLICY, MIN_COMPACTION_LAG, RETENTION_BYTES, RETENTION_MS};
 use highwater_ids::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,9 +46,12 @@ pub(super) async fn hold_back(
     let doubted = doubted_topics(context, source, &names).await?;
     for (name, plan, kept) in stricter {
         let reason = match image.is_protected(name) {
-            true => "the topic is protected here; set highwater.protected=false here, or change them at the source",
+            true => {
+                "the topic is protected here; set highwater.protected=false here, or change them at the source. The \
+                 copy still deletes the records that expire or are purged there, unless you pause it"
+            }
             false if metadata.holds(name) => {
-                "its deletions are on hold; correct the configs there, or run `highwater cluster hold release` there"
+                "its deletions are on hold; correct the configs there, and run `highwater cluster hold release` there"
             }
             false if doubted.contains(name) => "the source is not known to have all copied records",
             false => continue,
@@ -57,6 +61,15 @@ pub(super) async fn hold_back(
             .insert(name.clone(), format!("the source's configs would delete more records, and wait while {reason}"));
     }
     Ok(problems)
+}
+
+/// Makes a new copy of a held topic keep every record, also after a failover. It has no configs of its own to keep.
+/// [`hold_back`] lets the source's configs follow once the hold has ended.
+pub(super) fn keep_everything(plan: &mut ConfigPlan) {
+    if plan.values.get(schedule::TARGET.name()).is_none_or(String::is_empty) {
+        let kept = [(CLEANUP_POLICY.name(), "delete"), (RETENTION_MS.name(), "-1"), (RETENTION_BYTES.name(), "-1")];
+        plan.values.extend(kept.map(|(name, value)| (name.to_string(), value.to_string())));
+    }
 }
 
 /// Returns the values that must replace planned ones, so that the copy keeps each record that the present or the
@@ -108,7 +121,8 @@ async fn doubted_topics(
             log.start == log.end || (is_compared && end.is_ok_and(|end| end >= log.end))
         });
         let is_troubled = image.mirrors.partition(id).is_some_and(|it| it.fault.is_some())
-            || image.mirrors.topics.get(&id.topic).is_some_and(|it| it.needs_new_copy);
+            || image.mirrors.topics.get(&id.topic).is_some_and(|it| it.needs_new_copy)
+            || metadata.has_replaced(&image, &name);
         doubted.extend((!is_continued || is_troubled || metadata.holds(&name)).then_some(name));
     }
     Ok(doubted)

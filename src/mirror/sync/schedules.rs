@@ -54,6 +54,9 @@ impl HeldSchedules {
         for ((copy, targets), log) in waiting.iter().zip(targets).zip(starts.into_iter().zip(ends)) {
             let leader = metadata.leader(&copy.topic, copy.id.partition);
             let ((Ok(start), Ok(end)), Ok((_, epoch))) = (log, leader) else { continue };
+            if metadata.has_replaced(&image, &copy.topic) {
+                continue;
+            }
             copy.note_held_end(end);
             let Some(targets) = targets else { continue };
             let is_here = |held: &mut HeldLog| {

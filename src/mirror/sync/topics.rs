@@ -92,7 +92,11 @@ pub(crate) async fn copy(
     // A topic waits for its configs. Without them a compacted topic would get the default retention.
     let mut topics = Vec::new();
     for (name, topic) in new {
-        topics.extend(plans.remove(name).map(|plan| (intent(name, topic, selection, plan), topic.origin())));
+        let Some(mut plan) = plans.remove(name) else { continue };
+        if metadata.holds(name) {
+            retention::keep_everything(&mut plan);
+        }
+        topics.push((intent(name, topic, selection, plan), topic.origin()));
     }
     let names = topics.iter().map(|(topic, _)| topic.name.clone()).collect();
     submit(context, names, Intent::CreateMirrorTopics { link: link.name.clone(), topics }, &mut problems).await?;

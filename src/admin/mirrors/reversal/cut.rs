@@ -7,6 +7,7 @@ use crate::mirrors::retries::retried;
 use highwater_admin_context::errors;
 use highwater_ids::Offset;
 use highwater_mirror::check::{Report, Severity};
+use highwater_text::words;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use tonic::Status;
@@ -35,13 +36,9 @@ impl Reversal<'_> {
         }
         // The groups go first, because a repeated command could not tell after the cut that their offsets are wrong.
         let mut below_start = Vec::new();
-        for overrun in retried(|| self.overruns(named)).await? {
-            let Overrun { group, partition: (topic, index), committed, target, .. } = &overrun;
-            let problem = match committed > target {
-                true => format!("Its offset in {topic}-{index} was {committed}, behind the cut."),
-                false => format!("It may have finished records of {topic}-{index} behind the cut."),
-            };
-            report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {target}."));
+        let overruns = retried(|| self.overruns(named)).await?;
+        overruns.chunk_by(|one, next| one.group == next.group).for_each(|of_group| report_move(of_group, report));
+        for overrun in overruns {
             if self.move_back(&overrun).await? {
                 below_start.push(overrun);
             }
@@ -75,4 +72,18 @@ impl Reversal<'_> {
         let Overrun { group, partition: (topic, index), target, .. } = overrun;
         retried(|| local_groups::reset(&self.links.groups, group, (topic, *index), *target)).await
     }
+}
+
+/// Adds one warning for all partitions of a group.
+fn report_move(of_group: &[Overrun], report: &mut Report) {
+    let [Overrun { group, partition: (topic, index), committed, target, .. }, others @ ..] = of_group else { return };
+    let (problem, place) = if !others.is_empty() {
+        let topics = Vec::from_iter(BTreeSet::from_iter(of_group.iter().map(|it| &it.partition.0)));
+        (format!("It has progress behind the cut in {}.", words::named("topic", &topics)), "the cut".to_string())
+    } else if committed > target {
+        (format!("Its offset in {topic}-{index} was {committed}, behind the cut."), target.to_string())
+    } else {
+        (format!("It may have finished records of {topic}-{index} behind the cut."), target.to_string())
+    };
+    report.add(Severity::Warning, "group", group, problem, &format!("It is moved back to {place}."));
 }

@@ -58,6 +58,12 @@ impl Reversal<'_> {
                 if !group.members.is_empty() && row.queue.is_none() && losses.parted_at.contains_key(&partition) {
                     report_members(name, report);
                 }
+                if !group.members.is_empty() && row.queue.is_some() && is_selected {
+                    let problem =
+                        "It has workers here, which will repeat the jobs that the other cluster's workers do.";
+                    let remedy = "Stop them before the reversal. A group that runs here gets no offsets from the link.";
+                    report.add(Severity::Warning, "group", name, problem, remedy);
+                }
                 // Neither the link nor the cut may replace a state with such records.
                 if count > 0 && (is_selected || losses.parted_at.contains_key(&partition)) {
                     let problem =
