@@ -100,7 +100,7 @@ async fn verify_and_commit(
             let verified = verified.ok_or_else(|| code(GroupError::NotAvailable))?;
             verified.map_err(|error| match error.is_temporary() {
                 true => code(GroupError::Loading),
-                false => codes::for_offset_commit(&error, version).code(),
+                false => codes::for_offset_commit(&codes::suited_to(&context.client_id, error), version).code(),
             })?;
             if let Some(owners) = owners {
                 owners.confirm(transactional_id, producer.id);

@@ -6,6 +6,7 @@ use super::entry::{Checked, Entry};
 use super::failure::{Failure, Unverified};
 use crate::authorize::produce::AuthorizedProduce;
 use crate::context::RequestContext;
+use crate::handlers::transactions::codes;
 use highwater_replica::request::TransactionGuard;
 use highwater_transaction::error::TransactionError;
 use highwater_transaction::types::{PartitionName, Producer, Verification};
@@ -53,6 +54,7 @@ pub(crate) async fn verify(
         if is_asked(checked)
             && let Err(error) = answers.next().unwrap_or(Err(TransactionError::NotAvailable))
         {
+            let error = codes::suited_to(&context.client_id, error);
             checked.verdict = Some(Err(Unverified::Coordinator { error, version }.into()));
         }
         if let Some(Ok(guard)) = &mut checked.verdict {

@@ -43,7 +43,7 @@ pub(crate) async fn partitions(
         adds: true,
     };
     let results = context.services.transactions.add(&added, context.connection).await;
-    response.with_results_by_topic_v3_and_below(rows(context.version, request.v3_and_below_topics, results))
+    response.with_results_by_topic_v3_and_below(rows(context, request.v3_and_below_topics, results))
 }
 
 async fn answer_leader(context: &RequestContext, asked: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
@@ -55,7 +55,7 @@ async fn answer_leader(context: &RequestContext, asked: AddPartitionsToTxnTransa
     };
     let results = context.services.transactions.answer_leader(&verification).await;
     AddPartitionsToTxnResult::default().with_transactional_id(asked.transactional_id).with_topic_results(rows(
-        context.version,
+        context,
         asked.topics,
         results,
     ))
@@ -65,7 +65,7 @@ pub(crate) async fn offsets(
     context: &RequestContext,
     Authorized { request, .. }: Authorized<AddOffsetsToTxnRequest>,
 ) -> AddOffsetsToTxnResponse {
-    AddOffsetsToTxnResponse::default().with_error_code(code(context.version, add_offsets(context, request).await))
+    AddOffsetsToTxnResponse::default().with_error_code(code(context, add_offsets(context, request).await))
 }
 
 /// Adds the group's partition of the offsets topic.
@@ -89,7 +89,7 @@ fn names(topics: &[AddPartitionsToTxnTopic]) -> Vec<PartitionName> {
 }
 
 fn rows(
-    version: i16,
+    context: &RequestContext,
     topics: Vec<AddPartitionsToTxnTopic>,
     results: PartitionResults,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
@@ -98,13 +98,14 @@ fn rows(
         let partitions = topic.partitions.into_iter().zip(&mut results).map(|(index, result)| {
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(index)
-                .with_partition_error_code(code(version, result))
+                .with_partition_error_code(code(context, result))
         });
         AddPartitionsToTxnTopicResult::default().with_name(topic.name).with_results_by_partition(partitions.collect())
     };
     topics.into_iter().map(row).collect()
 }
 
-fn code(version: i16, result: Result<(), TransactionError>) -> i16 {
-    result.err().map_or(0, |error| codes::for_coordinator(error, version >= WITH_FENCED).code())
+fn code(context: &RequestContext, result: Result<(), TransactionError>) -> i16 {
+    let error = result.err().map(|error| codes::suited_to(&context.client_id, error));
+    error.map_or(0, |error| codes::for_coordinator(error, context.version >= WITH_FENCED).code())
 }

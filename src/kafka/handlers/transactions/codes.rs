@@ -4,6 +4,15 @@ use crate::errors::Code;
 use highwater_transaction::error::TransactionError;
 use highwater_transaction::messages::code_of;
 
+/// Returns the error after which this client goes on.
+///
+/// No code of EndTxn suits all clients after a recovery. Kafka Streams shuts down unless its producer is fenced, and
+/// other applications stop if theirs is. Streams names each producer after its thread.
+pub(crate) fn suited_to(client_id: &str, error: TransactionError) -> TransactionError {
+    let is_streams = || client_id.contains("-StreamThread-") && client_id.ends_with("-producer");
+    if error == TransactionError::Recovered && is_streams() { TransactionError::Fenced } else { error }
+}
+
 /// Returns the code for one of the coordinator's own APIs. Their old versions lack PRODUCER_FENCED (KIP-588).
 pub(crate) fn for_coordinator(error: TransactionError, knows_fenced: bool) -> Code {
     match error {
@@ -39,6 +48,17 @@ pub(crate) fn for_offset_commit(error: &TransactionError, version: i16) -> Code 
 mod tests {
     use super::*;
     use TransactionError::*;
+
+    #[test]
+    fn a_recovery_fences_only_the_producers_of_kafka_streams() {
+        let codes = |client_id: &str| {
+            let error = suited_to(client_id, Recovered);
+            [for_produce(&error, 12), for_offset_commit(&error, 5), for_coordinator(error, true)].map(|it| it.code())
+        };
+        assert_eq!(codes("app-StreamThread-1-producer"), [47, 47, 90]);
+        assert_eq!(codes("app-producer"), [120, 120, 59]);
+        assert_eq!(suited_to("app-StreamThread-1-producer", Concurrent), Concurrent);
+    }
 
     #[test]
     fn old_clients_get_only_codes_that_they_know() {

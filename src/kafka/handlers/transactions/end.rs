@@ -28,7 +28,10 @@ pub(crate) async fn handle(
         Ok(_) => response,
         // If a producer does wait for this answer, it sends the request again on a new connection.
         Err(TransactionError::OldConnection) => return Err(CloseReason::LateEndTxn),
-        Err(error) => response.with_error_code(codes::for_coordinator(error, context.version >= WITH_FENCED).code()),
+        Err(error) => {
+            let error = codes::suited_to(&context.client_id, error);
+            response.with_error_code(codes::for_coordinator(error, context.version >= WITH_FENCED).code())
+        }
     };
     Ok(response)
 }
