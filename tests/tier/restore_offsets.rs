@@ -111,3 +111,40 @@ fn a_periodic_checkpoint_has_only_offsets_whose_output_is_uploaded() {
     restored_newest.assert_ok("restore --newest-offsets");
     assert_eq!(position(&newest, "job"), 80);
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_purge_of_a_job_enters_the_backup_only_with_its_results() {
+    for (is_synced, jobs, results) in [(false, 50, 0), (true, 0, 50)] {
+        let bucket = tempfile::tempdir().unwrap();
+        let store = store_in(bucket.path());
+        let lost = start(&format!("offsets-purge-{is_synced}"), 1, &store, &[]);
+        lost.create_topic("input", 1, 1, &TIERED);
+        lost.create_topic("output", 1, 1, &["remote.storage.enable=true", "remote.copy.lag.ms=3600000"]);
+        let commit = |offset: u64| {
+            let command = format!("group reset-offsets job --topic input --to-offset {offset} --execute");
+            wait_for(&command, DEADLINE, || cli(&lost, &command).ok().then_some(()));
+        };
+        produce(&lost, "input", 0..50);
+        commit(0);
+        json(&lost, "tier sync");
+        produce(&lost, "output", 0..50);
+        commit(50);
+        json(&lost, "topic purge input --yes");
+        for (count, marker) in [(3, "first"), (4, "second")] {
+            lost.create_topic(marker, 1, 1, &[]);
+            wait_for("a checkpoint", DEADLINE, || {
+                (json(&lost, "cluster restore --dry-run")["topics"] == count).then_some(())
+            });
+        }
+        if is_synced {
+            json(&lost, "tier sync");
+        }
+        lost.kill(1);
+
+        let new = start(&format!("offsets-purge-{is_synced}-new"), 1, &store, &[]);
+        cli(&new, "cluster restore --yes").assert_ok("restore");
+        let reads = ["input --from-beginning", "input --group job", "output --from-beginning"];
+        assert_eq!(reads.map(|arguments| consume(&new, arguments).len()), [jobs, jobs, results]);
+    }
+}

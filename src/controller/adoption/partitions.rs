@@ -16,3 +16,9 @@ pub(crate) fn last_epoch(saved: &SavedPartition) -> LeaderEpoch {
 pub(crate) fn with_raised_revision(old: TieredPartition) -> TieredPartition {
     TieredPartition { revision: old.revision.saturating_add(REVISION_DISTANCE), ..old }
 }
+
+/// Whether `later` has come from `entry` by uploads or deletions, with no restore or recovery in between.
+pub(crate) fn is_earlier(entry: TieredPartition, later: TieredPartition) -> bool {
+    (entry.revision, entry.start) < (later.revision, later.start)
+        && later.revision - entry.revision < REVISION_DISTANCE / 2
+}

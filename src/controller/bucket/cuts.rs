@@ -5,10 +5,12 @@
 //! result of the cut's offsets. A checkpoint gets the newest such cut. It also gets that cut's ends of the untiered
 //! partitions, with which a recovery compares the surviving logs.
 
+use super::inputs::{Entries, Inputs};
 use highwater_budget::{Share, pool};
-use highwater_ids::{ClusterId, Offset, RaftIndex, TopicId, TopicPartition};
+use highwater_ids::{Offset, RaftIndex, TopicId, TopicPartition};
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
+use highwater_metadata::image::tiers::Tiers;
 use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::offsets::{
     GroupOffsets, OffsetsIndex, PackedOffsets, PartitionOffset, SHARE_START, TopicOffsets,
@@ -49,6 +51,7 @@ struct Cut {
     /// The same ends with their epochs. Once a log has lost records below one, the offsets may pass new records.
     positions: Vec<Position>,
     untiered_ends: Option<Vec<(TopicPartition, LogEnd)>>,
+    inputs: Inputs,
     /// `tier sync` waits for this cut.
     is_requested: bool,
 }
@@ -61,6 +64,8 @@ pub(super) struct ChosenOffsets {
     /// The present offsets, where they differ.
     pub newest: Vec<TopicOffsets>,
     pub new_groups: BTreeSet<String>,
+    /// The entries that replace those of the image, because the offsets need their purged records.
+    pub unpurged: Entries,
     pub untiered_ends: Option<Vec<(TopicPartition, LogEnd)>>,
 }
 
@@ -83,10 +88,16 @@ fn is_of_redrive(offsets: &TopicOffsets) -> bool {
 
 impl Cuts {
     /// Goes on from the checkpoint of a former controller.
-    pub(crate) fn after(previous: &Checkpoint, cluster: ClusterId) -> Cuts {
-        let is_own = previous.contents.cluster == cluster && previous.header.index != RaftIndex(0);
+    pub(crate) fn after(previous: &Checkpoint, image: &Image) -> Cuts {
+        let is_own = previous.contents.cluster == image.cluster_id && previous.header.index != RaftIndex(0);
         let supplement = previous.supplement.as_ref().filter(|_| is_own);
+        // A copy of this cluster's data directories has the same id, but other objects.
+        let has_own_objects = is_own
+            && image.tiers.bucket.writers.contains(&previous.header.writer)
+            && previous.header.index <= image.index;
+        let partitions = previous.contents.tiered_partitions().filter(|_| has_own_objects).collect();
         let uploaded = Cut {
+            inputs: Inputs::of(Tiers { partitions, ..Tiers::default() }),
             time_ms: supplement.and_then(|supplement| supplement.offsets_ms),
             untiered_ends: supplement.and_then(|supplement| supplement.untiered_ends.clone()),
             offsets: previous.contents.offsets.clone(),
@@ -103,6 +114,21 @@ impl Cuts {
     /// Tells whether [`Cuts::add`] needs log ends for these offsets.
     pub(crate) fn needs_ends(&self, offsets: &GroupOffsets, image: &Image) -> bool {
         !offsets.is_empty() && (!self.pending.is_empty() || !self.uploaded.has(offsets, image))
+    }
+
+    /// Lets each cut take the purges that are not ahead of it. The arguments were read in their order, so `offsets` has
+    /// the commits that led to the purges of `image`, and their results lie below `ends`.
+    pub(crate) fn admit_purges(&mut self, image: &Image, offsets: &GroupOffsets, ends: &LogEnds) {
+        self.pending.retain(|cut| cut.is_intact(image));
+        for cut in self.pending.iter_mut().chain([&mut self.uploaded]) {
+            let mut kept = cut.inputs.before_progress(image, &cut.offsets, offsets);
+            if cut.inputs.renew(image, &mut kept, &mut cut.ends) {
+                cut.ends.clone_from(&ends.uploading);
+                cut.positions = cut.ends.iter().filter_map(|(id, end)| image.position(*id, *end)).collect();
+                cut.untiered_ends = Some(ends.untiered.clone());
+            }
+            cut.inputs.follow(image, kept);
+        }
     }
 
     /// Adds the offsets that were read at `time_ms`, and the log ends that were read after them.
@@ -130,7 +156,8 @@ impl Cuts {
         let pending_max = (pool(Share::Offsets).capacity() / 2 / bytes.max(1)).clamp(PENDING_MIN, PENDING_MAX);
         let positions = ends.iter().filter_map(|(id, end)| image.position(*id, *end)).collect();
         let (time_ms, untiered_ends) = (Some(time_ms), Some(untiered));
-        self.pending.push(Cut { time_ms, offsets, topics, ends, positions, untiered_ends, is_requested });
+        let inputs = Inputs::of(image.tiers.clone());
+        self.pending.push(Cut { time_ms, offsets, topics, ends, positions, untiered_ends, inputs, is_requested });
         while self.pending.len() > pending_max {
             // The oldest cut is uploaded first, so it stays. The others spread over the time since then.
             let cost = |at: &usize| {
@@ -146,8 +173,9 @@ impl Cuts {
     pub(crate) fn choose(&mut self, image: &Image) -> ChosenOffsets {
         self.advance(image);
         let uploaded = &self.uploaded;
-        let untiered_ends = uploaded.untiered_ends.clone();
-        let mut chosen = ChosenOffsets { time_ms: uploaded.time_ms, untiered_ends, ..ChosenOffsets::default() };
+        let (untiered_ends, unpurged) = (uploaded.untiered_ends.clone(), uploaded.inputs.before_purges(image));
+        let mut chosen =
+            ChosenOffsets { time_ms: uploaded.time_ms, untiered_ends, unpurged, ..ChosenOffsets::default() };
         let Some(newest) = self.pending.last() else {
             return ChosenOffsets { offsets: uploaded.offsets.clone(), ..chosen };
         };
@@ -159,7 +187,7 @@ impl Cuts {
                 Some(old) if old.offset < present.offset && is_share(&old) == is_share(&present) => old,
                 Some(old) if old.offset >= present.offset => present,
                 _ => {
-                    let start = at_log_start(image, &one.topic, &present);
+                    let start = at_log_start(image, &uploaded.inputs, &one.topic, &present);
                     chosen.new_groups.extend((start.offset < present.offset).then(|| one.group.clone()));
                     start
                 }
@@ -178,15 +206,17 @@ impl Cuts {
     }
 
     fn advance(&mut self, image: &Image) {
-        for cut in &mut self.pending {
+        for cut in self.pending.iter_mut().chain([&mut self.uploaded]) {
+            let kept = cut.inputs.before_purges(image);
+            cut.inputs.follow(image, kept);
             cut.ends.retain(|id, end| {
-                let uploaded_end = image.tiers.partitions.get(id).map_or(Offset::ZERO, |entry| entry.covered_end());
-                uploaded_end < *end
+                cut.inputs.entry(*id).covered_end() < *end
                     && image.topic(id.topic).is_some_and(|topic| image.configs.is_uploading(&topic.name))
             });
         }
         let done = self.pending.iter().rposition(|cut| cut.ends.is_empty()).map_or(0, |at| at + 1);
-        if let Some(cut) = self.pending.drain(..done).next_back() {
+        if let Some(mut cut) = self.pending.drain(..done).next_back() {
+            cut.inputs.succeed(&self.uploaded.inputs, image);
             self.uploaded = cut;
         }
     }
@@ -208,9 +238,9 @@ fn is_share(offset: &PartitionOffset) -> bool {
 }
 
 /// Returns the offset of a group that is newer than the uploaded cut. Without one the group might begin at the end.
-fn at_log_start(image: &Image, topic: &str, present: &PartitionOffset) -> PartitionOffset {
+fn at_log_start(image: &Image, inputs: &Inputs, topic: &str, present: &PartitionOffset) -> PartitionOffset {
     let id = image.topic_ids.get(topic).map(|id| TopicPartition::new(*id, present.partition));
-    let start = id.and_then(|id| image.tiers.partitions.get(&id)).map_or(0, |entry| entry.start.0);
+    let start = id.map_or(0, |id| inputs.entry(id).start.0);
     let metadata = if is_share(present) { SHARE_START } else { "" };
     PartitionOffset { partition: present.partition, offset: start.min(present.offset), metadata: metadata.into() }
 }
@@ -254,6 +284,64 @@ mod tests {
             let output = self.output();
             self.image.tiers.partitions.insert(output, TieredPartition { stored, ..TieredPartition::default() });
             self.cuts.choose(&self.image).offsets[&0][0].partitions.iter().next().unwrap().offset
+        }
+    }
+
+    /// A job that passes its records through a topic which it purges.
+    struct PurgingJob(Job);
+
+    impl PurgingJob {
+        const TOPIC: &str = "job-repartition";
+
+        fn new() -> PurgingJob {
+            let mut job = Job::new();
+            topic(&mut job.image, Self::TOPIC, 3, &[&[1]]);
+            let tiered = [("remote.storage.enable".to_string(), "true".to_string())].into_iter().collect();
+            job.image.configs.overrides.insert(ConfigResource::Topic(Self::TOPIC.into()), tiered);
+            PurgingJob(job)
+        }
+
+        /// Takes the topic's log, the job's offset in it, and the tiered ends of the topic and of the output. Returns
+        /// the topic's start in the checkpoint, and the offset in the job's first input.
+        fn checkpoint(&mut self, log: std::ops::Range<i64>, done: i64, uploaded: [i64; 2]) -> (i64, i64) {
+            let output = self.0.output();
+            let Job { image, cuts } = &mut self.0;
+            let purged = TopicPartition::new(image.topic_ids[Self::TOPIC], 0);
+            for (id, start, end) in [(purged, log.start, uploaded[0]), (output, 0, uploaded[1])] {
+                let stored = Some(TierSummary { end: Offset(end), ..TierSummary::default() });
+                image.tiers.partitions.insert(id, TieredPartition { start: Offset(start), revision: 1, stored });
+            }
+            let committed = |topic: &str, offset: i64| {
+                let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }].into();
+                TopicOffsets { group: "job".into(), topic: topic.into(), partitions }
+            };
+            let offsets = GroupOffsets::from([(0, vec![committed("in", log.end), committed(Self::TOPIC, done)])]);
+            let uploading = [(purged, Offset(log.end)), (output, Offset(done))].into();
+            let ends = LogEnds { uploading, untiered: Vec::new() };
+            cuts.admit_purges(image, &offsets, &ends);
+            cuts.add(done, offsets, ends, image, false);
+            let chosen = cuts.choose(image);
+            let offset = chosen.offsets[&0][0].partitions.iter().next().unwrap().offset;
+            (chosen.unpurged.get(&purged).map_or(log.start, |entry| entry.start.0), offset)
+        }
+    }
+
+    #[test]
+    fn a_purge_of_processed_records_waits_for_their_results() {
+        let mut job = PurgingJob::new();
+        assert_eq!(job.checkpoint(0..50, 0, [50, 0]), (0, 50));
+        assert_eq!(job.checkpoint(10..50, 0, [50, 0]), (10, 50), "nobody has read these records");
+        assert_eq!(job.checkpoint(50..50, 50, [50, 0]), (10, 50));
+        assert_eq!(job.checkpoint(50..50, 50, [50, 50]), (50, 50));
+    }
+
+    #[test]
+    fn records_that_are_purged_before_their_upload_count_once_their_results_are_uploaded() {
+        let mut job = PurgingJob::new();
+        for done in 0..500 {
+            let results = done / 10 * 10;
+            let (start, offset) = job.checkpoint(done..done + 2, done, [0, results]);
+            assert!(start <= results && (results - 30..=results).contains(&offset), "{start} and {offset} at {done}");
         }
     }
 

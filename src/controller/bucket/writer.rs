@@ -2,6 +2,7 @@
 
 use super::cuts::{self, ChosenOffsets, Cuts, LogEnds};
 use super::error::KeeperError;
+use super::inputs::Entries;
 use super::ownership;
 use super::peers::BucketPeers;
 use futures::future::join_all;
@@ -96,16 +97,20 @@ impl Writer {
             self.go_on_from(&previous);
         }
 
+        let earlier = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
         // The offsets come first. The log ends then include the results of all inputs below them.
         let time_ms = clock::wall_ms();
         let offsets = self.read_progress().await;
         let image = self.quorum.image();
         let needs_ends = self.cuts.get_or_insert_default().needs_ends(&offsets, &image);
         let ends = if needs_ends { self.read_ends(&image).await } else { LogEnds::default() };
+        if self.offsets_problem.is_none() {
+            self.cuts.get_or_insert_default().admit_purges(&earlier, &offsets, &ends);
+        }
         self.cuts.get_or_insert_default().add(time_ms, offsets, ends, &image, is_forced);
         let broker_configs = self.read_broker_configs().await;
         let image = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
-        let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups, untiered_ends } =
+        let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups, unpurged, untiered_ends } =
             self.cuts.get_or_insert_default().choose(&image);
         let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
         let supplement = Supplement {
@@ -126,7 +131,8 @@ impl Writer {
         let fresh =
             self.written.as_ref().filter(|written| clock::now() < written.at + UNCHANGED_INTERVAL && !is_forced);
         let known_digest = fresh.map(|written| written.digest);
-        let Some((checkpoint, digest)) = self.build(header, image, offsets, supplement, known_digest).await? else {
+        let Some((checkpoint, digest)) = self.build(header, image, offsets, unpurged, supplement, known_digest).await?
+        else {
             return Ok(listing);
         };
 
@@ -173,13 +179,19 @@ impl Writer {
         header: Header,
         image: Arc<Image>,
         offsets: GroupOffsets,
+        unpurged: Entries,
         mut supplement: Supplement,
         known_digest: Option<u64>,
     ) -> Result<Option<(Arc<Checkpoint>, u64)>, KeeperError> {
         let key = self.bucket.config().encryption_key.clone();
         let revision = image.tiers.revision.saturating_sub(self.announced);
         let building = storage::off_thread(move || {
-            let (contents, secrets) = (Contents::of(&image, offsets), Secrets::of(&image));
+            let (mut contents, secrets) = (Contents::of(&image, offsets), Secrets::of(&image));
+            for topic in &mut contents.topics {
+                for (number, saved) in (0..).zip(&mut topic.partitions) {
+                    saved.tiered = unpurged.get(&TopicPartition::new(topic.id, number)).copied().or(saved.tiered);
+                }
+            }
             // The time of the offsets moves on in an idle cluster too, so it is no reason for a checkpoint.
             let offsets_ms = supplement.offsets_ms.take();
             // The revision also tells of a topic that came and went since the last checkpoint, and left objects behind.
@@ -296,7 +308,7 @@ impl Writer {
     /// Takes over the offsets and configs of the newest checkpoint. They count until the nodes have responded.
     fn go_on_from(&mut self, previous: &Checkpoint) {
         let cluster = self.quorum.image().cluster_id;
-        self.cuts = Some(Cuts::after(previous, cluster));
+        self.cuts = Some(Cuts::after(previous, &self.quorum.image()));
         let supplement = previous.supplement.as_ref().filter(|_| previous.contents.cluster == cluster);
         for (id, configs) in supplement.and_then(|supplement| supplement.broker_configs.clone()).unwrap_or_default() {
             self.broker_configs.insert(id, (IncarnationId::default(), Some(configs)));

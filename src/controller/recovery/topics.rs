@@ -1,6 +1,6 @@
 //! Brings the topics and mirrors of a survivor's image in line with a checkpoint.
 
-use crate::adoption::partitions::last_epoch;
+use crate::adoption::partitions::{is_earlier, last_epoch};
 use highwater_config::topic::PROTECTED;
 use highwater_ids::*;
 use highwater_metadata::command::{Command, ConfigResource};
@@ -99,8 +99,11 @@ fn adopt_topic(image: &mut Image, topic: &SavedTopic, has_mirrors: bool, survivo
                 image.add_unseen_partition((topic.id, &topic.name), replicas, last_epoch(saved));
             }
         }
-        if let Some(tiered) = saved.tiered {
-            image.tiers.partitions.insert(TopicPartition::new(topic.id, number), tiered);
+        // A checkpoint may hold back a purge that the survivors have carried out.
+        let id = TopicPartition::new(topic.id, number);
+        let own = image.tiers.partitions.get(&id).copied();
+        if let Some(tiered) = saved.tiered.filter(|tiered| own.is_none_or(|own| !is_earlier(*tiered, own))) {
+            image.tiers.partitions.insert(id, tiered);
         }
     }
 }
