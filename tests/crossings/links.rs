@@ -380,3 +380,40 @@ fn a_group_that_is_deleted_after_a_drill_gets_the_offsets_of_its_other_topics() 
     west.wait_for("highwater group delete g --yes");
     wait_offset(&west, "g", "q", Some(8));
 }
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_link_follows_the_purge_of_a_job_only_with_its_results() {
+    let (east, west) = (Site::start("links-job-east", 1), Site::start("links-job-west", 1));
+    let inputs = ["copied-repartition", "late-repartition", "later-repartition", "plain"];
+    for topic in inputs.into_iter().chain(["results"]) {
+        east.cluster.create_topic(topic, 1, 1, &[]);
+        east.run(&format!("echo first | highwater produce {topic}"));
+    }
+    link(&west, &east);
+    wait_status(&west.cluster, "l", "all is copied", |status| {
+        inputs.into_iter().chain(["results"]).all(|topic| copied(status, topic) == 1)
+    });
+    west.run("highwater mirror pause l results late-repartition later-repartition");
+    for topic in &inputs[1..3] {
+        east.run(&format!("echo uncopied | highwater produce {topic}"));
+    }
+    let job = transactional_producer(&east.bootstrap(), "job", 600_000);
+    job.begin_transaction().unwrap();
+    send(&job, "results", "result");
+    job.commit_transaction(DEADLINE).unwrap();
+    for topic in &inputs[..3] {
+        east.run(&format!("highwater topic purge {topic} --yes"));
+    }
+    west.run("highwater mirror resume l late-repartition later-repartition");
+    east.run("highwater topic purge plain --yes");
+    let counts = || inputs.map(|topic| read(&west.cluster, topic).len());
+    wait_for("the last purge is followed", DEADLINE, || (counts()[3] == 0).then_some(()));
+    assert_eq!(counts(), [1, 1, 1, 0]);
+
+    west.run("highwater mirror resume l results");
+    wait_for("all purges are followed", DEADLINE, || (counts() == [0; 4]).then_some(()));
+    assert_eq!(read(&west.cluster, "results").len(), 2);
+    west.wait_for("highwater mirror verify l");
+    west.wait_for("highwater mirror promote l");
+}

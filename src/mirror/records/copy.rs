@@ -1,13 +1,13 @@
 //! The copy of one partition, for as long as this broker leads it in one epoch.
 
 use super::context::CopyContext;
-use super::gate::ScheduleGate;
+use super::gate::Gate;
 use super::keys::schedule::KeySchedule;
 use super::meter::Meter;
 use crate::progress::PartitionProgress;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::mirrors::{Fault, Seal};
+use highwater_metadata::image::mirrors::{Fault, MirrorState, Seal};
 use highwater_metadata::mirror_change::LeaderReport;
 use highwater_platform::clock;
 use highwater_records::batch::BatchHeader;
@@ -29,7 +29,7 @@ pub(crate) struct PartitionCopy {
     /// Never held while somebody waits for the disk.
     pub(super) meter: Mutex<Meter>,
     pub(crate) keys: Mutex<KeySchedule>,
-    pub(crate) gate: Mutex<ScheduleGate>,
+    pub(crate) gate: Mutex<Gate>,
     led_since: Instant,
 }
 
@@ -90,6 +90,11 @@ impl Phase {
     }
 }
 
+/// Whether Kafka Streams purges the records of this topic as soon as it has processed them.
+pub(crate) fn is_repartition(topic: &str) -> bool {
+    topic.ends_with("-repartition")
+}
+
 impl PartitionCopy {
     pub(super) fn new(id: TopicPartition, topic: Arc<str>, epoch: LeaderEpoch) -> PartitionCopy {
         let (cursor, meter, keys, gate) = Default::default();
@@ -107,6 +112,17 @@ impl PartitionCopy {
     pub(crate) fn is_active(&self, image: &Image) -> bool {
         image.mirrors.topics.get(&self.id.topic).is_some_and(|topic| topic.is_copying())
             && image.mirrors.partition(self.id).is_some_and(|partition| partition.fault.is_none())
+    }
+
+    pub(crate) fn is_purged_by_job(&self, image: &Image) -> bool {
+        is_repartition(&self.topic) && image.schedule_target(&self.topic).is_none()
+    }
+
+    /// Returns how far the log's start may follow a job's purge. A promotion must not wait for other topics.
+    pub(super) fn admit_purge(&self, image: &Image, source_epoch: LeaderEpoch, wanted: Offset) -> Offset {
+        let is_held = self.is_purged_by_job(image)
+            && image.mirrors.topics.get(&self.id.topic).is_some_and(|topic| topic.state != MirrorState::Promoting);
+        if is_held { self.gate.lock().admit_purge(source_epoch, wanted, clock::now()) } else { wanted }
     }
 
     /// Keeps the lag true while the gate holds the fetches.
@@ -136,7 +152,7 @@ impl PartitionCopy {
         let (topic, mirrored) = (image.mirrors.topics.get(&self.id.topic)?, image.mirrors.partition(self.id)?);
         let (link, (_, status)) = (topic.link.clone()?, self.leader(context)?);
         let key_problem = self.keys.lock().problem().filter(|_| !topic.needs_new_copy);
-        let gate_problem = self.gate.lock().problem(clock::now());
+        let gate_problem = self.gate.lock().problem(clock::now()).filter(|_| !self.is_purged_by_job(image));
         let (meter, now_ms) = (self.meter.lock(), clock::wall_ms());
         let beyond = |offset: Offset| meter.source_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
         let (bytes_per_second, records_per_second) = meter.rates(now_ms);

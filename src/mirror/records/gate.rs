@@ -3,6 +3,8 @@
 //! An entry of the journal, and the log's start, say that the target has certain records. If they were here before those
 //! records, a failover would deliver them nowhere. `sync/schedules.rs` watches the target, and releases offsets.
 //! The start also waits for all replicas of the target and for its bucket, as it does at the source.
+//!
+//! The start of a repartition topic waits here too, for the results of its job. `sync/purges.rs` releases it.
 
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
@@ -13,9 +15,11 @@ use std::time::{Duration, Instant};
 
 /// A longer wait is a problem of the link.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Bounds the purged records that a copy keeps while it lacks their results.
+const PURGE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Default)]
-pub(crate) struct ScheduleGate {
+pub(crate) struct Gate {
     /// The source's log in one leader epoch. All records that it had delivered by then are here.
     released: Option<(LeaderEpoch, Range<Offset>)>,
     /// Since when the copy has needed more.
@@ -34,7 +38,7 @@ struct ReleasedStart {
     since: Instant,
 }
 
-impl ScheduleGate {
+impl Gate {
     /// Returns the batches that may be appended. Scheduled records need not wait, unless they follow an entry that does.
     pub(super) fn admit<'a>(&mut self, epoch: LeaderEpoch, batches: &'a [BatchAt], now: Instant) -> &'a [BatchAt] {
         let end = self.released_in(epoch).end;
@@ -53,6 +57,12 @@ impl ScheduleGate {
             self.waits_since.get_or_insert(now);
         }
         start.min(wanted)
+    }
+
+    /// Does the same for the purge of a job, which does not wait for ever.
+    pub(super) fn admit_purge(&mut self, epoch: LeaderEpoch, wanted: Offset, now: Instant) -> Offset {
+        let admitted = self.admit_start(epoch, wanted, now);
+        if self.waits_since.is_some_and(|since| now > since + PURGE_WAIT_MAX) { wanted } else { admitted }
     }
 
     pub(crate) fn is_used(&self) -> bool {

@@ -3,7 +3,7 @@
 
 use super::batches;
 use super::context::CopyContext;
-use super::copy::{Cursor, PartitionCopy, Phase};
+use super::copy::{Cursor, PartitionCopy, Phase, is_repartition};
 use crate::source::error::SourceError;
 use crate::source::offsets::OFFSET_MAX;
 use highwater_ids::*;
@@ -304,6 +304,12 @@ impl Receiver<'_> {
         {
             return Ok(Some(Step::Locate(ERROR_PAUSE)));
         }
+        // The new end releases the offsets of the job's earlier stage. Under steady purges the newest start may never
+        // be admitted, so the log goes as far as it may.
+        let (wanted, start) = (start, self.copy.admit_purge(self.image, self.cursor.source_epoch, start));
+        if start <= end {
+            return Ok(Some(Step::Locate(ERROR_PAUSE)));
+        }
         if end > Offset::ZERO {
             let (topic, partition) = (&*self.copy.topic, self.copy.id.partition);
             logging::warn!(topic, partition, from = %end, to = %start, "a mirror skips records that its source has deleted");
@@ -311,7 +317,7 @@ impl Receiver<'_> {
         self.partition.skip_mirrored(self.copy.epoch, start).map_err(local)?;
         (self.status.log_start, self.status.log_end, self.cursor.last_source_epoch) = (start, start, None);
         self.copy.meter.lock().note_copied_end(start);
-        Ok(None)
+        Ok((start < wanted).then_some(Step::Locate(ERROR_PAUSE)))
     }
 
     /// Whether the copy may go on without the records below `start`, which the source has deleted.
@@ -326,7 +332,7 @@ impl Receiver<'_> {
         let is_protected = self.image.is_protected(&self.copy.topic) && self.status.log_start < self.status.log_end;
         let may_skip_from = may_skip_from.filter(|_| !is_protected);
         // Kafka Streams and schedules delete the records of these topics as soon as they have passed them on.
-        may_skip_from >= Some(self.status.log_end) || self.copy.topic.ends_with("-repartition") || self.is_schedule()
+        may_skip_from >= Some(self.status.log_end) || is_repartition(&self.copy.topic) || self.is_schedule()
     }
 
     fn is_schedule(&self) -> bool {

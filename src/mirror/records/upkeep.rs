@@ -100,6 +100,8 @@ impl PartitionCopy {
         if start > status.log_start && image.schedule_target(&self.topic).is_some() {
             let (mut gate, now) = (self.gate.lock(), clock::now());
             start = gate.admit_start(cursor.source_epoch, start, now).min(gate.settled_start(image, &self.topic, now));
+        } else if start > status.log_start {
+            start = self.admit_purge(image, cursor.source_epoch, start);
         }
         if start > status.log_start
             && matches!(cursor.phase, Phase::Copying { .. })

@@ -5,6 +5,7 @@ use super::error::SyncError;
 use super::groups::GroupProgress;
 use super::offsets::OffsetCopier;
 use super::pace::{Pace, SourcePace};
+use super::purges::HeldPurges;
 use super::schedules::HeldSchedules;
 use super::schemas::{self, Round, SchemaReader};
 use super::selection::Selection;
@@ -183,6 +184,7 @@ impl Copier {
                             copier.follow_topics(&name),
                             copier.follow_offsets(&name),
                             copier.follow_schedules(&name),
+                            copier.follow_purges(&name),
                             copier.follow_backlogs(&name),
                             copier.follow_schemas(&name)
                         )
@@ -269,7 +271,7 @@ impl Copier {
             let (image, mut waiting, mut interval) = (self.context.quorum.image(), Vec::new(), TICK);
             for copy in self.engine.copies.load().iter().filter(|copy| copy.gate.lock().is_used()) {
                 let link = image.mirrors.topics.get(&copy.id.topic).and_then(|topic| topic.link.as_deref());
-                if link == Some(name) && copy.is_active(&image) {
+                if link == Some(name) && copy.is_active(&image) && !copy.is_purged_by_job(&image) {
                     interval = SCHEDULES_INTERVAL;
                     waiting.extend(copy.gate.lock().is_waiting().then(|| copy.clone()));
                 }
@@ -280,6 +282,25 @@ impl Copier {
                 held.advance(&self.context, &self.engine.source(link), (link, &selection), &waiting).await;
             }
             sleep(interval).await;
+        }
+    }
+
+    async fn follow_purges(&self, name: &str) {
+        let mut held = HeldPurges::default();
+        loop {
+            let (image, mut waiting, began) = (self.context.quorum.image(), Vec::new(), clock::now());
+            for copy in self.engine.copies.load().iter().filter(|copy| copy.is_purged_by_job(&image)) {
+                let link = image.mirrors.topics.get(&copy.id.topic).and_then(|topic| topic.link.as_deref());
+                if link == Some(name) && copy.is_active(&image) && copy.gate.lock().is_waiting() {
+                    waiting.push(copy.clone());
+                }
+            }
+            if let Some(link) = image.mirrors.links.get(name).filter(|_| !waiting.is_empty())
+                && let Ok(selection) = selection(link)
+            {
+                held.advance(&self.context, &self.engine.source(link), (link, &selection), &waiting).await;
+            }
+            sleep(pause(OFFSETS_INTERVAL, clock::now() - began)).await;
         }
     }
 

@@ -32,14 +32,15 @@ pub(super) type PartitionName = (String, i32);
 #[derive(Debug, Default)]
 pub(crate) struct HeldOffsets {
     pub released: OffsetsByGroup,
-    waiting: Option<WaitingOffsets>,
+    waiting: Option<Waiting<OffsetsByGroup>>,
     /// Remembered, because the source forgets a producer after a day without writes.
     with_results: BTreeSet<PartitionName>,
 }
 
+/// Progress of jobs that waits for their results.
 #[derive(Debug)]
-struct WaitingOffsets {
-    offsets: OffsetsByGroup,
+pub(super) struct Waiting<T> {
+    pub held: T,
     partitions: BTreeMap<PartitionName, AwaitedEnd>,
     since: Instant,
     ask_producers_at: Instant,
@@ -81,31 +82,16 @@ impl HeldOffsets {
         self.with_results.retain(|partition| ends.contains_key(partition));
 
         if let Some(waiting) = &mut self.waiting {
-            waiting.note(&ends);
-            if waiting.ask_producers_at <= clock::now() {
-                let unknown = waiting.partitions.keys().filter(|partition| !self.with_results.contains(*partition));
-                let unknown = Vec::from_iter(unknown.cloned());
-                for (partition, has_results) in source.have_results(&metadata, &unknown).await {
-                    if has_results {
-                        self.with_results.insert(partition);
-                    } else {
-                        waiting.partitions.remove(&partition);
-                    }
-                }
-                waiting.ask_producers_at = clock::now() + SHORT_WAIT;
-            }
+            waiting.update(source, &metadata, &ends, &mut self.with_results).await;
         }
-        if let Some(over) = self.waiting.take_if(|waiting| waiting.partitions.is_empty()) {
-            self.release(over.offsets, &ends);
+        if let Some(over) = self.waiting.take_if(|waiting| waiting.is_over()) {
+            self.release(over.held, &ends);
         }
 
-        let (partitions, since) = (ends.keys().map(|name| (name.clone(), AwaitedEnd::default())), clock::now());
-        let ask_producers_at = since + SHORT_WAIT;
-        let mut next = WaitingOffsets { offsets: newest, partitions: partitions.collect(), since, ask_producers_at };
-        next.note(&ends);
-        if next.partitions.is_empty() {
+        let next = Waiting::new(newest, &ends);
+        if next.is_over() {
             self.waiting = None;
-            self.release(next.offsets, &ends);
+            self.release(next.held, &ends);
         } else {
             self.waiting.get_or_insert(next);
         }
@@ -141,7 +127,43 @@ impl HeldOffsets {
     }
 }
 
-impl WaitingOffsets {
+impl<T> Waiting<T> {
+    /// `ends` were read after `held`.
+    pub(super) fn new(held: T, ends: &BTreeMap<PartitionName, PartitionEnds>) -> Self {
+        let (partitions, since) = (ends.keys().map(|name| (name.clone(), AwaitedEnd::default())), clock::now());
+        let mut waiting =
+            Waiting { held, partitions: partitions.collect(), since, ask_producers_at: since + SHORT_WAIT };
+        waiting.note(ends);
+        waiting
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// Stops waiting for the partitions that have caught up, or have no results.
+    pub(super) async fn update(
+        &mut self,
+        source: &Source,
+        metadata: &SourceMetadata,
+        ends: &BTreeMap<PartitionName, PartitionEnds>,
+        with_results: &mut BTreeSet<PartitionName>,
+    ) {
+        self.note(ends);
+        if self.ask_producers_at <= clock::now() {
+            let unknown = self.partitions.keys().filter(|partition| !with_results.contains(*partition));
+            let unknown = Vec::from_iter(unknown.cloned());
+            for (partition, has_results) in source.have_results(metadata, &unknown).await {
+                if has_results {
+                    with_results.insert(partition);
+                } else {
+                    self.partitions.remove(&partition);
+                }
+            }
+            self.ask_producers_at = clock::now() + SHORT_WAIT;
+        }
+    }
+
     fn note(&mut self, ends: &BTreeMap<PartitionName, PartitionEnds>) {
         self.partitions.retain(|name, awaited| ends.get(name).is_some_and(|ends| !awaited.is_reached(*ends)));
     }
@@ -159,7 +181,7 @@ impl AwaitedEnd {
 }
 
 /// Returns the partitions that the link copies or is about to copy.
-fn possible_outputs(
+pub(super) fn possible_outputs(
     image: &Image,
     link: &Link,
     selection: &Selection,

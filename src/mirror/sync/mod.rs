@@ -6,6 +6,7 @@
 //!         │                             └→ acls ─→ acl_changes ─↗
 //!         ├→ on that broker ──→ schemas ─→ the crate registry
 //!         ├→ on leaders ──────→ schedules: are their deliveries here?
+//!         ├→ on leaders ──────→ purges: are the results of purged records here?
 //!         └→ on every broker ─→ offsets ─┬→ source_groups: the source's coordinators
 //!                                        ├→ held_offsets: are the results of the groups' jobs here?
 //!                                        └→ group_plan ─→ groups: this broker's coordinator
@@ -29,6 +30,7 @@ pub mod groups;
 mod held_offsets;
 mod offsets;
 mod pace;
+mod purges;
 mod retention;
 mod schedules;
 pub mod schemas;
