@@ -11,6 +11,7 @@ use highwater_ids::{Offset, RaftIndex, TopicId, TopicPartition};
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::Tiers;
+use highwater_platform::clock;
 use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::offsets::{
     GroupOffsets, OffsetsIndex, PackedOffsets, PartitionOffset, SHARE_START, TopicOffsets,
@@ -18,10 +19,13 @@ use highwater_tier::checkpoint::offsets::{
 use highwater_tier::checkpoint::supplement::LogEnd;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 /// Cuts that wait for uploads. Each holds all offsets, so a node with little memory keeps fewer.
 const PENDING_MAX: usize = 6;
 const PENDING_MIN: usize = 2;
+/// While a purge waits, its partition frees no space in the bucket, and its new uploads are in no checkpoint.
+const PURGE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Default)]
 pub(super) struct LogEnds {
@@ -37,6 +41,8 @@ pub(super) struct Cuts {
     uploaded: Cut,
     /// The oldest first.
     pending: Vec<Cut>,
+    /// When `uploaded` takes the purges that it holds back.
+    purges_due_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -104,7 +110,7 @@ impl Cuts {
             topics: previous.contents.topics.iter().map(|topic| (topic.name.clone(), topic.id)).collect(),
             ..Cut::default()
         };
-        Cuts { uploaded, pending: Vec::new() }
+        Cuts { uploaded, ..Cuts::default() }
     }
 
     pub(crate) fn newest_offsets(&self) -> &GroupOffsets {
@@ -129,6 +135,11 @@ impl Cuts {
             }
             cut.inputs.follow(image, kept);
         }
+    }
+
+    /// Takes all purges of the earlier image `freed`, whether or not their results are uploaded.
+    pub(crate) fn force_purges(&mut self, freed: &Image, image: &Image) {
+        self.uploaded.inputs.succeed(&Inputs::of(freed.tiers.clone()), image);
     }
 
     /// Adds the offsets that were read at `time_ms`, and the log ends that were read after them.
@@ -172,8 +183,13 @@ impl Cuts {
     /// Returns the offsets that go with the uploads of `image`.
     pub(crate) fn choose(&mut self, image: &Image) -> ChosenOffsets {
         self.advance(image);
+        if self.purges_due_at.take_if(|due_at| *due_at <= clock::now()).is_some() {
+            self.force_purges(image, image);
+        }
         let uploaded = &self.uploaded;
         let (untiered_ends, unpurged) = (uploaded.untiered_ends.clone(), uploaded.inputs.before_purges(image));
+        let due_at = self.purges_due_at.unwrap_or_else(|| clock::now() + PURGE_WAIT_MAX);
+        self.purges_due_at = (!unpurged.is_empty()).then_some(due_at);
         let mut chosen =
             ChosenOffsets { time_ms: uploaded.time_ms, untiered_ends, unpurged, ..ChosenOffsets::default() };
         let Some(newest) = self.pending.last() else {
@@ -217,7 +233,7 @@ impl Cuts {
         let done = self.pending.iter().rposition(|cut| cut.ends.is_empty()).map_or(0, |at| at + 1);
         if let Some(mut cut) = self.pending.drain(..done).next_back() {
             cut.inputs.succeed(&self.uploaded.inputs, image);
-            self.uploaded = cut;
+            (self.uploaded, self.purges_due_at) = (cut, None);
         }
     }
 }
@@ -333,6 +349,21 @@ mod tests {
         assert_eq!(job.checkpoint(10..50, 0, [50, 0]), (10, 50), "nobody has read these records");
         assert_eq!(job.checkpoint(50..50, 50, [50, 0]), (10, 50));
         assert_eq!(job.checkpoint(50..50, 50, [50, 50]), (50, 50));
+    }
+
+    #[test]
+    fn a_purge_waits_neither_for_ever_nor_after_a_full_store_has_deleted_its_records() {
+        let mut job = PurgingJob::new();
+        job.checkpoint(0..50, 0, [50, 0]);
+        assert_eq!(job.checkpoint(10..50, 10, [50, 0]).0, 0);
+        let freed = job.0.image.clone();
+        assert_eq!(job.checkpoint(20..50, 20, [50, 0]).0, 0);
+        job.0.cuts.force_purges(&freed, &job.0.image);
+        assert_eq!(job.checkpoint(20..50, 20, [50, 0]).0, 10);
+
+        assert!(job.0.cuts.purges_due_at.replace(clock::now()).is_some());
+        assert_eq!(job.checkpoint(20..50, 20, [50, 0]).0, 20);
+        assert_eq!(job.checkpoint(30..50, 30, [50, 10]).0, 20, "the next cut brings no older entry back");
     }
 
     #[test]

@@ -141,6 +141,7 @@ impl Keeper {
                 && freeing.is_empty()
                 && let Some(image) = unsaved.take_due(self.quorum.image(), self.bucket.config().checkpoint_retention)
             {
+                writer.force_purges(image.clone());
                 freeing.spawn(self.clone().delete_records_of(image));
             }
 

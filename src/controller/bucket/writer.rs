@@ -44,6 +44,8 @@ pub(super) struct Writer {
     announced: u64,
     /// `None` until this writer has read the checkpoint of its predecessor.
     cuts: Option<Cuts>,
+    /// The image by which a full store has deleted records since the last checkpoint.
+    freed: Option<Arc<Image>>,
     /// The configs that each broker last told, with the process that did. They are `None` for release 0.4.
     broker_configs: BTreeMap<BrokerId, (IncarnationId, Option<SavedConfigs>)>,
     /// The last object of schemas that this writer stored, with their revision.
@@ -71,6 +73,7 @@ impl Writer {
             id,
             announced: 0,
             cuts: None,
+            freed: None,
             broker_configs,
             schemas: None,
             written: None,
@@ -91,7 +94,8 @@ impl Writer {
             self.written = None;
             ownership::claim(&self.quorum, &self.bucket, &*self.peers, &listing, self.id).await?;
         }
-        if self.cuts.is_none()
+        // Until this writer's first checkpoint, a former controller may still add one with later entries.
+        if self.announced == 0
             && let Some((_, previous)) = storage::newest(&self.bucket, &listing).await?
         {
             self.go_on_from(&previous);
@@ -110,6 +114,9 @@ impl Writer {
         self.cuts.get_or_insert_default().add(time_ms, offsets, ends, &image, is_forced);
         let broker_configs = self.read_broker_configs().await;
         let image = if is_forced { ownership::current_image(&self.quorum).await? } else { self.quorum.image() };
+        if let Some(freed) = &self.freed {
+            self.cuts.get_or_insert_default().force_purges(freed, &image);
+        }
         let ChosenOffsets { time_ms: offsets_ms, offsets, newest, new_groups, unpurged, untiered_ends } =
             self.cuts.get_or_insert_default().choose(&image);
         let number = storage::newest_number(&listing).max(image.tiers.bucket.accepted_checkpoint).saturating_add(1);
@@ -144,9 +151,15 @@ impl Writer {
         logging::debug!(number, index = %header.index, "wrote a checkpoint");
         ownership::announce(&self.quorum, self.id, number).await?;
         self.announced += 1;
+        self.freed = None;
         self.written = Some(Written { number, checkpoint, digest, at: clock::now() });
         listing.push(Listed { number, modified_ms: clock::wall_ms() });
         Ok(listing)
+    }
+
+    /// Keeps the records that `freed` no longer has out of later checkpoints, because a full store deletes them.
+    pub(crate) fn force_purges(&mut self, freed: Arc<Image>) {
+        self.freed = Some(freed);
     }
 
     /// Returns the object with the image's schemas, which it stores after a change. A forced checkpoint stores it
