@@ -64,7 +64,7 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
     if saved.is_newer {
         warnings.push(format!(
             "THE LOST NODES WENT ON without the survivors until at least {} UTC, as the bucket shows. The records that \
-             they acknowledged after the last contact are missing, unless they were uploaded.",
+             they acknowledged after the last contact are missing, unless the checkpoint has them.",
             times::shown(checkpoint.header.time_ms)
         ));
         warnings.push(format!(
