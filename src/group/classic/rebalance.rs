@@ -16,6 +16,15 @@ impl Group {
         self.begin_rebalance(now);
     }
 
+    /// Lets the members assign a restored topic. A leader of librdkafka that has found it missing would look again only
+    /// after five minutes.
+    pub(crate) fn topic_restored(&mut self, topic: String, now: Millis) -> Vec<Effect> {
+        if matches!(self.phase, Phase::CompletingRebalance | Phase::Stable) {
+            self.prepare_rebalance(RebalanceReason::PartitionsChanged(topic), None, now);
+        }
+        self.take_effects()
+    }
+
     /// Starts a rebalance whose reasons the caller has added.
     pub(super) fn begin_rebalance(&mut self, now: Millis) {
         // A member's session cannot end while its SyncGroup is parked. Refuse these requests, and start the sessions

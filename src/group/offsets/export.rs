@@ -3,6 +3,7 @@
 use super::requests::{Committed, OffsetCommit, OffsetWrite};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
+use crate::machine::Machine;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_platform::clock;
 use highwater_tier::checkpoint::offsets::{PartitionOffset, SHARE_START, TopicOffsets};
@@ -65,7 +66,7 @@ impl Coordinator {
             let starts = partitions.iter().map(|one| (TopicPartition::new(id, one.partition), Offset(one.offset)));
             return self.reset_share_offsets(&group, starts.collect()).await;
         }
-        let mut commit = OffsetCommit { group, generation: -1, ..OffsetCommit::default() };
+        let mut commit = OffsetCommit { group: group.clone(), generation: -1, ..OffsetCommit::default() };
         for PartitionOffset { partition, offset, metadata } in partitions.iter() {
             if self.is_offset_metadata_too_large(&metadata) {
                 return Err(GroupError::OffsetMetadataTooLarge);
@@ -78,6 +79,13 @@ impl Coordinator {
             commit.offsets.push(OffsetWrite { topic: topic.clone(), partition, committed });
         }
         let is_restoring = self.runtime.image().tiers.bucket.is_restoring();
-        self.commit_offsets_with(commit, is_restoring).await
+        self.commit_offsets_with(commit, is_restoring).await?;
+        if let Some((partition, handle)) = self.find(&group)? {
+            self.runtime.with_group(&partition, &handle, |state, now| match &mut state.machine {
+                Machine::Classic(group) => ((), group.topic_restored(topic, now)),
+                _ => ((), Vec::new()),
+            });
+        }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Tests consumers that connect before a restore is complete.
 
 use super::stage::*;
-use crate::error::GroupError::{Loading, UnstableOffset};
+use crate::error::GroupError::{Loading, RebalanceInProgress, UnstableOffset};
 use crate::settings::Settings;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
@@ -21,6 +21,17 @@ async fn a_member_waits_for_its_restored_offset() {
     stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Owned);
     assert!(stage.groups.restore_offsets(saved(20)).await.is_err(), "the restore is complete");
     assert_eq!(stage.fetched(true), Ok(Some(10)));
+}
+
+#[tokio::test]
+async fn a_group_that_has_formed_before_the_restore_assigns_its_topics_again() {
+    let stage = Stage::new().await;
+    let joined = stage.join("c", "").await.unwrap();
+    let heartbeat = || stage.groups.heartbeat("g", &joined.member, None, joined.generation);
+    assert_eq!(heartbeat(), Ok(()));
+    stage.cluster.edit(|image| image.tiers.bucket.ownership = Ownership::Restoring);
+    stage.groups.restore_offsets(saved(10)).await.unwrap();
+    assert_eq!(heartbeat(), Err(RebalanceInProgress));
 }
 
 #[tokio::test]
