@@ -17,6 +17,9 @@ use highwater_ids::*;
 /// Size of the fixed header, up to and including the record count.
 pub const HEADER_BYTES: usize = 61;
 
+/// The largest [padded](BatchHeader::is_padded) batch. A larger one has room for a control record.
+pub const PADDED_BYTES_MAX: usize = 71;
+
 /// Bytes of the base offset and of the length, which the length itself does not count.
 pub const LENGTH_OVERHEAD: usize = 12;
 
@@ -170,9 +173,27 @@ impl BatchHeader {
         i64::from(self.record_count) == i64::from(self.last_offset_delta) + 1
     }
 
-    /// Whether compaction has removed all records, and left only the header.
+    /// Whether compaction has removed all records and left only the header, or the batch is padded.
     pub fn is_empty(&self) -> bool {
-        self.record_count == 0 && self.size() == HEADER_BYTES
+        self.record_count == 0 && (self.size() == HEADER_BYTES || self.is_padded())
+    }
+
+    /// Whether zeros stand in the place of damaged records that were given up. Kafka's clients cannot read such a batch.
+    ///
+    /// The CRC must confirm the zeros. Otherwise readers would skip a small batch with a damaged count.
+    pub fn is_padded(&self) -> bool {
+        self.record_count == 0
+            && (HEADER_BYTES + 1..=PADDED_BYTES_MAX).contains(&self.size())
+            && self.crc
+                == compute_crc(&[&self.encode()[..], &[0; PADDED_BYTES_MAX][HEADER_BYTES..self.size()]].concat())
+    }
+
+    /// Returns the stored records of `batch`, which has this header.
+    pub(super) fn body_of<'a>(&self, batch: &'a [u8]) -> Result<&'a [u8], RecordError> {
+        let start = if self.is_padded() { self.size() } else { HEADER_BYTES };
+        batch
+            .get(start..self.size())
+            .ok_or(RecordError::BadLength { length: self.batch_length, available: batch.len() })
     }
 
     pub fn has_producer(&self) -> bool {

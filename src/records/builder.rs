@@ -204,6 +204,13 @@ pub fn empty_batch(offset: Offset, leader_epoch: LeaderEpoch) -> (BatchHeader, [
     (header, header.encode())
 }
 
+/// Returns a batch without records that zeros fill up to `size` bytes. Returns `None` if no padded batch has that size.
+pub fn padded_batch(offset: Offset, last_offset_delta: i32, leader_epoch: LeaderEpoch, size: usize) -> Option<Bytes> {
+    let zeros = [0_u8; batch::PADDED_BYTES_MAX];
+    let header = BatchHeader { last_offset_delta, ..empty_batch(offset, leader_epoch).0 };
+    assemble(header, zeros.get(HEADER_BYTES..size)?).ok()
+}
+
 /// Joins header and body to one batch, and sets its length and CRC.
 pub(super) fn assemble(mut header: BatchHeader, body: &[u8]) -> Result<Bytes, RecordError> {
     header.batch_length = i32::try_from(HEADER_BYTES - LENGTH_OVERHEAD + body.len())

@@ -4,7 +4,7 @@
 //! record: length · attributes i8 · timestamp delta · offset delta · key · value · headers (all lengths zigzag varints)
 //! ```
 
-use super::batch::{BatchHeader, HEADER_BYTES, TimestampType};
+use super::batch::{BatchHeader, TimestampType};
 use super::codec;
 use super::compression::Compression;
 use super::error::RecordError;
@@ -27,9 +27,7 @@ impl<'a> Records<'a> {
     /// nothing to decompress.
     pub fn open(batch: &'a [u8], decompressed_max: usize) -> Result<Self, RecordError> {
         let header = BatchHeader::parse(batch)?;
-        let body = batch
-            .get(HEADER_BYTES..header.size())
-            .ok_or(RecordError::BadLength { length: header.batch_length, available: batch.len() })?;
+        let body = header.body_of(batch)?;
         let body = match header.compression()? {
             Compression::None => Cow::Borrowed(body),
             codec => Cow::Owned(codec::decompress(codec, body, decompressed_max)?),

@@ -1,7 +1,7 @@
 //! Reads the records of a stored batch one after the other. Only the current key is held in memory, so compaction can
 //! read every batch that a leader has accepted, however far it expands.
 
-use super::batch::{BatchHeader, HEADER_BYTES, TimestampType};
+use super::batch::{BatchHeader, TimestampType};
 use super::compression::Compression;
 use super::decoder::Scratch;
 use super::error::RecordError;
@@ -57,9 +57,7 @@ pub(super) fn copy<S: Sink>(
     mut begin: impl FnMut(&RecordHead<'_>, &mut S) -> Result<bool, RecordError>,
 ) -> Result<(), RecordError> {
     let header = BatchHeader::parse(batch)?;
-    let mut body = batch
-        .get(HEADER_BYTES..header.size())
-        .ok_or(RecordError::BadLength { length: header.batch_length, available: batch.len() })?;
+    let mut body = header.body_of(batch)?;
     let mut walk = |source: &mut dyn Source| {
         let mut next = header.base_offset;
         for index in 0..header.record_count {

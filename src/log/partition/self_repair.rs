@@ -10,9 +10,8 @@ use crate::segment::scan::next_good_batch;
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::direct::BLOCK_BYTES;
-use highwater_records::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, compute_crc};
-use highwater_records::builder::{BatchBuilder, empty_batch};
-use highwater_records::retain::without_records;
+use highwater_records::batch::{BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD, PADDED_BYTES_MAX, compute_crc};
+use highwater_records::builder::{BatchBuilder, padded_batch};
 use std::ops::Range;
 
 /// The key of the control record that stands for lost records: version 0, and a type that Kafka does not use.
@@ -116,14 +115,14 @@ impl PartitionLog {
 
 /// Whether a batch of an internal topic stands for records that were given up.
 pub fn is_blank(header: &BatchHeader) -> bool {
-    header.is_control() && !header.has_producer()
+    (header.is_control() && !header.has_producer()) || header.is_padded()
 }
 
 /// Returns a batch of exactly `size` bytes that covers `offsets`, and has no record for consumers.
 fn blank(offsets: &Range<Offset>, epoch: LeaderEpoch, size: usize) -> Option<Bytes> {
     let last_offset_delta = i32::try_from(offsets.end - offsets.start - 1).ok().filter(|delta| *delta >= 0)?;
-    if size == HEADER_BYTES {
-        return Some(without_records(&BatchHeader { last_offset_delta, ..empty_batch(offsets.start, epoch).0 }));
+    if size <= PADDED_BYTES_MAX {
+        return padded_batch(offsets.start, last_offset_delta, epoch, size);
     }
     // Both lengths have a fixed width, because the shortest varints would leave out some sizes.
     let width: usize = if size < MARKER_BYTES { 1 } else { 4 };
@@ -149,12 +148,34 @@ fn blank(offsets: &Range<Offset>, epoch: LeaderEpoch, size: usize) -> Option<Byt
 mod tests {
     use super::*;
     use highwater_records::control::decode_batch;
+    use highwater_records::record::Records;
+    use highwater_records::retain::{Retained, retain};
     use highwater_records::validate::ValidBatches;
+
+    #[test]
+    fn a_blank_without_room_for_a_control_key_is_an_empty_batch() {
+        for size in 68..72 {
+            let bytes = blank(&(Offset(3)..Offset(5)), LeaderEpoch(1), size).unwrap();
+            let header = BatchHeader::parse(&bytes).unwrap();
+            assert_eq!((bytes.len(), header.end_offset()), (size, Offset(5)));
+            assert!(header.is_empty() && is_blank(&header));
+            assert_eq!(Records::open(&bytes, 0).unwrap().iter().count(), 0);
+            assert_eq!(retain(&bytes, 0, None, |_| true).unwrap(), Retained::Nothing);
+            ValidBatches::from_leader(bytes).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_small_batch_with_a_damaged_count_is_no_blank() {
+        let mut builder = BatchBuilder::new();
+        builder.append(0, None, None, &[]);
+        let header = BatchHeader { record_count: 0, ..BatchHeader::parse(&builder.build().unwrap()).unwrap() };
+        assert_eq!((header.size(), header.is_empty(), is_blank(&header)), (68, false, false));
+    }
 
     #[test]
     fn a_blank_has_any_size_that_holds_a_control_key() {
         let of_size = |size| blank(&(Offset(3)..Offset(5)), LeaderEpoch(1), size);
-        assert_eq!(of_size(71), None);
         for size in (72..300).chain([BLANK_BYTES_MAX as usize]) {
             let bytes = of_size(size).unwrap();
             assert_eq!((bytes.len(), decode_batch(&bytes, 0).unwrap()), (size, None));
