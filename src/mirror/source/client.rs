@@ -3,11 +3,12 @@
 use super::connection::{METADATA_VERSIONS, SourceAccess};
 use super::credentials::CredentialsDir;
 use super::error::SourceError;
+use super::floor_rises::FloorRises;
 use super::metadata::SourceMetadata;
 use bytes::Bytes;
 use highwater_client::connection::{Connection, Pool};
 use highwater_client::messages::metadata_of_topics;
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, TopicId};
 use highwater_metadata::image::mirrors::LinkSettings;
 use highwater_platform::clock;
 use highwater_wire::codec::HOLD_TAG;
@@ -36,6 +37,8 @@ pub(crate) enum Target {
 pub struct Source {
     pub(crate) access: Arc<SourceAccess>,
     known: Arc<Mutex<KnownBrokers>>,
+    /// Bound: the mirror topics of this cluster.
+    pub(super) floor_rises: Arc<Mutex<BTreeMap<TopicId, FloorRises>>>,
 }
 
 #[derive(Default)]
@@ -50,7 +53,7 @@ impl Source {
     /// With a `cluster_id`, connections to any other cluster fail.
     pub(crate) fn new(settings: LinkSettings, cluster_id: Option<String>, credentials: CredentialsDir) -> Source {
         let access = SourceAccess { settings, credentials, cluster_id, tokens: Mutex::default() };
-        Source { access: Arc::new(access), known: Arc::default() }
+        Source { access: Arc::new(access), known: Arc::default(), floor_rises: Arc::default() }
     }
 
     /// Whether this client was made with these arguments.

@@ -13,6 +13,7 @@ pub mod client;
 pub(crate) mod connection;
 pub(crate) mod credentials;
 pub mod error;
+mod floor_rises;
 mod leaders;
 pub mod metadata;
 pub mod offsets;

@@ -2,12 +2,14 @@
 
 use super::client::{Source, Target};
 use super::error::SourceError;
+use super::floor_rises::FloorRises;
 use super::metadata::SourceMetadata;
 use highwater_client::messages::topic_name;
 use highwater_ids::TopicId;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::EPOCH_DISTANCE;
 use highwater_metadata::image::topics::Topic;
+use highwater_platform::clock;
 use highwater_wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{self, OffsetForLeaderEpochRequest};
@@ -41,7 +43,8 @@ impl Source {
         Ok(origins)
     }
 
-    /// Returns those of our topics that the source mirrors at present. A source that cannot tell mirrors none.
+    /// Returns those of our topics that the source mirrors at present, directly or around a ring of sites.
+    /// A source that cannot tell mirrors none.
     pub(crate) async fn mirrors_of_ours(
         &self,
         image: &Image,
@@ -55,7 +58,30 @@ impl Source {
             }
         }
         let origins = self.origins(&ours, 1).await.unwrap_or_default();
-        let mirrors = origins.into_values().flatten().filter(|origin| origin.mirrored_end.is_none());
-        mirrors.map(|origin| origin.source_topic_id).filter(|id| image.mirrors.is_read_only(*id)).collect()
+        let (rising, mut mirrored) = (self.note_floors(image, metadata), BTreeSet::new());
+        for ((name, _), origin) in origins {
+            let Some(origin) = origin.filter(|origin| origin.mirrored_end.is_none()) else { continue };
+            if image.mirrors.is_read_only(origin.source_topic_id) {
+                mirrored.insert(origin.source_topic_id);
+            }
+            mirrored.extend(image.topic_ids.get(&name).copied().filter(|id| rising.contains(id)));
+        }
+        mirrored
+    }
+
+    /// Notes the floors of our mirrors of these topics. Returns the mirrors whose floors rise as in a ring.
+    fn note_floors(&self, image: &Image, metadata: &SourceMetadata) -> BTreeSet<TopicId> {
+        let (mut rises, mut rising, now) = (self.floor_rises.lock(), BTreeSet::new(), clock::now());
+        rises.retain(|id, _| image.mirrors.is_read_only(*id));
+        for (name, theirs) in &metadata.topics {
+            if theirs.origin().source_epoch.0 >= EPOCH_DISTANCE
+                && let Some(id) = image.topic_ids.get(name)
+                && let Some(floor) = image.mirrors.topics.get(id).map(|mirror| mirror.epoch_floor)
+                && rises.entry(*id).or_insert_with(|| FloorRises::new(floor, now)).note(floor, now)
+            {
+                rising.insert(*id);
+            }
+        }
+        rising
     }
 }

@@ -129,8 +129,9 @@ pub(crate) async fn copy(
     let loops = source.mirrors_of_ours(&image, &metadata, &described).await;
     let mutual = loops.first().and_then(|id| image.topic(*id)).map(|first| {
         format!(
-            "this cluster and its source mirror each other, so neither takes writes ({}, and {} more); a recovery may \
-             have undone a promotion. Run `highwater mirror promote` at the site that is to take the writes",
+            "this cluster and its source mirror each other, directly or around a ring of sites, so neither takes \
+             writes ({}, and {} more); a recovery may have undone a promotion. Check that no site is promoted yet, and \
+             run `highwater mirror promote` at the one that is to take the writes",
             first.name,
             loops.len() - 1
         )
