@@ -7,11 +7,14 @@ use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_proto::metadata::{PurgesSection, StoredPurge};
 use imbl::OrdMap;
 use prost::Message;
+use std::time::Duration;
 
 pub use highwater_proto::metadata::{LeadersChange, Resignation};
 
 /// The most purges of one partition. It has several only if forks have led below an earlier purge.
 const PURGES_MAX: usize = 4;
+/// How long a backup or a mirror keeps the input that a job has purged, while it lacks the results.
+pub const PURGE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A purge deletes the records below its position. Records of later epochs stay, whatever their offsets are.
 ///
@@ -53,6 +56,11 @@ impl Purges {
         }
         Ok(purges)
     }
+}
+
+/// Whether Kafka Streams purges the records of this topic as soon as it has processed them.
+pub fn is_repartition(topic: &str) -> bool {
+    topic.ends_with("-repartition")
 }
 
 pub fn stored_purge(purge: &Position) -> StoredPurge {

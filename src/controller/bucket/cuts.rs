@@ -11,6 +11,7 @@ use highwater_ids::{Offset, RaftIndex, TopicId, TopicPartition};
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::Tiers;
+use highwater_metadata::purges::PURGE_WAIT_MAX;
 use highwater_platform::clock;
 use highwater_tier::checkpoint::format::Checkpoint;
 use highwater_tier::checkpoint::offsets::{
@@ -19,13 +20,11 @@ use highwater_tier::checkpoint::offsets::{
 use highwater_tier::checkpoint::supplement::LogEnd;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Cuts that wait for uploads. Each holds all offsets, so a node with little memory keeps fewer.
 const PENDING_MAX: usize = 6;
 const PENDING_MIN: usize = 2;
-/// While a purge waits, its partition frees no space in the bucket, and its new uploads are in no checkpoint.
-const PURGE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Default)]
 pub(super) struct LogEnds {

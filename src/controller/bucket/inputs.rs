@@ -7,6 +7,7 @@ use crate::adoption::partitions::is_earlier;
 use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::{TieredPartition, Tiers};
+use highwater_metadata::purges::is_repartition;
 use highwater_tier::checkpoint::offsets::{GroupOffsets, OffsetsIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,7 +118,7 @@ impl Inputs {
 /// The image has no purges below feature level 6, and none of tiered mirrors. Those of Kafka Streams are known by name.
 fn is_purged_above(image: &Image, id: TopicPartition, start: Offset) -> bool {
     image.topic(id.topic).is_some_and(|topic| {
-        (topic.name.ends_with("-repartition") || image.purges.of(id).iter().any(|purge| purge.offset > start))
+        (is_repartition(&topic.name) || image.purges.of(id).iter().any(|purge| purge.offset > start))
             && image.configs.is_uploading(&topic.name)
     })
 }

@@ -4,13 +4,12 @@ use crate::context::RequestContext;
 use highwater_ids::Offset;
 use highwater_metadata::intent::Intent;
 use highwater_metadata::losses::{LOSSES_WAIT, LossyChange};
+use highwater_metadata::purges::is_repartition;
 use highwater_proto::admin::Loss;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Kafka Streams purges the records that it has processed from topics with this suffix, at each commit.
-const REPARTITION_SUFFIX: &str = "-repartition";
 /// A request with a timeout of 0 is carried out too.
 const WAIT_MIN: Duration = Duration::from_millis(250);
 
@@ -50,7 +49,7 @@ pub(super) async fn of_purge(
     let (mut places, mut items, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     // The last offset for a partition counts, also if the request repeats its topic.
     for (place, asked) in change.topics.iter().enumerate().rev() {
-        let Some(topic) = image.topic_by_name(&asked.name).filter(|it| !it.name.ends_with(REPARTITION_SUFFIX)) else {
+        let Some(topic) = image.topic_by_name(&asked.name).filter(|it| !is_repartition(&it.name)) else {
             continue;
         };
         let mut offsets = BTreeMap::new();

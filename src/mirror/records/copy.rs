@@ -9,6 +9,7 @@ use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{Fault, MirrorState, Seal};
 use highwater_metadata::mirror_change::LeaderReport;
+use highwater_metadata::purges::is_repartition;
 use highwater_platform::clock;
 use highwater_records::batch::BatchHeader;
 use highwater_replica::partition::Partition;
@@ -88,11 +89,6 @@ impl Phase {
             Phase::Comparing { from, .. } | Phase::Skipping { from } | Phase::Copying { from } => Some(from),
         }
     }
-}
-
-/// Whether Kafka Streams purges the records of this topic as soon as it has processed them.
-pub(crate) fn is_repartition(topic: &str) -> bool {
-    topic.ends_with("-repartition")
 }
 
 impl PartitionCopy {

@@ -9,14 +9,13 @@
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::copies::ONLY_BACKUP_MS_MAX;
+use highwater_metadata::purges::PURGE_WAIT_MAX;
 use highwater_records::batch::BatchAt;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// A longer wait is a problem of the link.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Bounds the purged records that a copy keeps while it lacks their results.
-const PURGE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Default)]
 pub(crate) struct Gate {

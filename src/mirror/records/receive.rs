@@ -3,12 +3,13 @@
 
 use super::batches;
 use super::context::CopyContext;
-use super::copy::{Cursor, PartitionCopy, Phase, is_repartition};
+use super::copy::{Cursor, PartitionCopy, Phase};
 use crate::source::error::SourceError;
 use crate::source::offsets::OFFSET_MAX;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Fault;
+use highwater_metadata::purges::is_repartition;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::clock;
 use highwater_records::batch::BatchAt;

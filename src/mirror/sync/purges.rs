@@ -5,11 +5,12 @@
 use super::context::SyncContext;
 use super::held_offsets::{PartitionName, Waiting, possible_outputs, read_ends};
 use super::selection::Selection;
-use crate::records::copy::{PartitionCopy, is_repartition};
+use crate::records::copy::PartitionCopy;
 use crate::source::client::Source;
 use crate::source::offsets::OffsetQuery;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_metadata::image::mirrors::Link;
+use highwater_metadata::purges::is_repartition;
 use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
