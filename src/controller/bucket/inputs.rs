@@ -11,8 +11,8 @@ use highwater_metadata::purges::is_repartition;
 use highwater_tier::checkpoint::offsets::{GroupOffsets, OffsetsIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest chain of purged topics through which a cut follows its records.
-const STAGES_MAX: usize = 16;
+/// A cut completes after this many renewals, because the offsets of all groups wait for it.
+const RENEWALS_MAX: usize = 16;
 
 pub(super) type Entries = BTreeMap<TopicPartition, TieredPartition>;
 
@@ -24,6 +24,9 @@ pub(super) struct Inputs {
     stages: BTreeSet<TopicId>,
     /// How often the cut has taken later ends for that reason.
     renewals: usize,
+    /// Item `n` has the ends below which the cut's own records lie after `n` purges. The cut's entries reach them all.
+    /// Bound: the purged partitions, once for each renewal.
+    reached: Vec<BTreeMap<TopicPartition, Offset>>,
 }
 
 impl Inputs {
@@ -33,6 +36,15 @@ impl Inputs {
 
     pub(super) fn entry(&self, id: TopicPartition) -> TieredPartition {
         self.tiers.partitions.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Gives an empty entry to each awaited partition without one, because its first entry may already have a purge.
+    pub(super) fn add_missing(&mut self, ends: &BTreeMap<TopicPartition, Offset>) {
+        for (id, end) in ends {
+            if *end > Offset::ZERO && !self.tiers.partitions.contains_key(id) {
+                self.tiers.partitions.insert(*id, TieredPartition::default());
+            }
+        }
     }
 
     /// Returns the entries whose start a purge has passed in `image`. Retention is no progress of a job.
@@ -87,7 +99,8 @@ impl Inputs {
     /// below which the results of the purged records lie.
     ///
     /// Those results may be purged in turn, and under steady purges some records always are. But each renewal takes the
-    /// cut's own records one topic further, so one for each purged topic is enough.
+    /// cut's own records one topic further, so one for each purged topic is enough. The count goes back if a renewal
+    /// gives up an entry that still has records of an earlier step.
     pub(super) fn renew(
         &mut self,
         image: &Image,
@@ -103,8 +116,10 @@ impl Inputs {
             return false;
         }
         self.stages.extend(short.iter().map(|id| id.topic));
-        let is_renewed = self.renewals < self.stages.len().min(STAGES_MAX);
-        self.renewals += usize::from(is_renewed);
+        let is_renewed = self.reached.len() < self.stages.len() && self.renewals < RENEWALS_MAX;
+        if is_renewed {
+            self.count_renewal(image, &short, ends);
+        }
         for id in &short {
             ends.remove(id);
             if is_renewed {
@@ -112,6 +127,22 @@ impl Inputs {
             }
         }
         is_renewed
+    }
+
+    /// Notes that the cut gives up its entries of the `short` partitions.
+    fn count_renewal(&mut self, image: &Image, short: &[TopicPartition], ends: &BTreeMap<TopicPartition, Offset>) {
+        self.renewals += 1;
+        let loses_records = |step: &BTreeMap<TopicPartition, Offset>| {
+            short.iter().any(|id| step.get(id).is_some_and(|end| self.entry(*id).start < *end))
+        };
+        if let Some(step) = self.reached.iter().position(loses_records) {
+            self.reached.truncate(step + 1);
+            return;
+        }
+        let purged = image.tiers.partitions.keys().copied().filter(|id| is_purged_above(image, *id, Offset::ZERO));
+        let step = purged.map(|id| (id, ends.get(&id).copied().unwrap_or_else(|| self.entry(id).covered_end())));
+        let step = BTreeMap::from_iter(step);
+        self.reached.push(step);
     }
 }
 
