@@ -3,6 +3,7 @@
 use crate::cluster::TierCluster;
 use highwater_admin_context::local_tier::LocalTier;
 use highwater_admin_context::progress::refused;
+use highwater_budget::{Lease, Share, pool};
 use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
@@ -17,6 +18,9 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tonic::Status;
+
+/// The memory of one partition or topic in [`SavedRecords`], without the name. A tree's nodes may be half empty.
+const ENTRY_BYTES: usize = 2 * size_of::<(TopicPartition, Offset, Position)>();
 
 /// The reading of the older checkpoints. They never change, so it outlasts a report, and serves the later ones.
 #[derive(Default)]
@@ -35,6 +39,8 @@ struct SavedRecords {
     spans: BTreeMap<TopicPartition, (Offset, Position)>,
     /// The topics with records outside of the checkpoint from which the cluster went on.
     abandoned: BTreeSet<TopicId>,
+    name_bytes: usize,
+    memory: Option<Lease>,
 }
 
 pub(super) async fn describe(
@@ -113,7 +119,10 @@ impl SavedRecords {
     fn add(&mut self, saved: &SavedTopic, restored: Option<&SavedTopic>) {
         for (number, (place, partition)) in (0..).zip(saved.partitions.iter().enumerate()) {
             let Some(old) = partition.tiered.filter(|old| old.has_records()) else { continue };
-            self.names.entry(saved.id).or_insert_with(|| saved.name.clone());
+            self.names.entry(saved.id).or_insert_with(|| {
+                self.name_bytes += saved.name.len();
+                saved.name.clone()
+            });
             let id = TopicPartition::new(saved.id, number);
             let last = Position { partition: id, epoch: partition.leader_epoch, offset: old.end() };
             let (start, end) = self.spans.entry(id).or_insert((old.start, last));
@@ -124,6 +133,9 @@ impl SavedRecords {
                 self.abandoned.insert(saved.id);
             }
         }
+        // A refusal would keep the operator from seeing the deletions.
+        let bytes = (self.spans.len() + self.names.len()) * ENTRY_BYTES + self.name_bytes;
+        self.memory.get_or_insert_with(|| pool(Share::Admin).charge(0)).resize(bytes);
     }
 
     /// Returns the topics with records below the cluster's log starts, or above the ends at which the cluster went on.
@@ -162,6 +174,7 @@ mod tests {
         let partitions = vec![SavedPartition { replica_count: 1, leader_epoch: LeaderEpoch(0), tiered: Some(entry) }];
         let mut records = SavedRecords::default();
         records.add(&SavedTopic { id, name: "t".into(), configs: BTreeMap::new(), is_mirror: false, partitions }, None);
+        assert_eq!(records.memory.as_ref().map(Lease::bytes), Some(2 * ENTRY_BYTES + 1));
 
         let (mut scan, older) = (CheckpointScan::default(), [Listed { number: 1, modified_ms: 0 }]);
         let failing = || async { Err::<SavedRecords, Status>(refused("the store is down")) };
