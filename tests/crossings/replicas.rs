@@ -374,11 +374,19 @@ fn a_write_that_a_crash_left_out_makes_no_fork() {
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn a_follower_gets_past_a_batch_that_is_given_up() {
+    give_up_a_batch("a value of some length");
+    // This batch has no room for a control record.
+    give_up_a_batch("xy");
+}
+
+fn give_up_a_batch(value: &str) {
     let mut story = Story::new("given-up", 3, &["min.insync.replicas=1", "unclean.leader.election.enable=true"]);
     story.write(0..3);
     let (leader, follower) = story.pair("t");
     story.0.stop(follower);
-    story.write(1_000_000..1_000_001);
+    let producer: BaseProducer = story.client().set("enable.idempotence", "true").create().unwrap();
+    producer.send(BaseRecord::<(), _>::to("t").payload(value)).unwrap();
+    producer.flush(DEADLINE).unwrap();
     story.write(3..6);
     story.0.stop(leader);
     story.damage(leader, "t", 3, 3);
