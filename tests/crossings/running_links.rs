@@ -108,6 +108,39 @@ fn sites_that_mirror_each_other_say_so_and_keep_their_epochs() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn a_ring_of_three_sites_is_reported_and_one_promotion_ends_it() {
+    let (east, west) = linked("ring", [1, 1], &format!("{CREATE}; seq 10 | highwater produce t"));
+    wait_records(&west, "t", 10);
+    let north = Site::start("ring-north", 1);
+    create_link(&north.cluster, &west.bootstrap(), "l", ".*");
+    wait_records(&north, "t", 10);
+    let while_north_is_stopped = |script: &str| {
+        north.cluster.stop(1);
+        north.run(&format!("cd '{}'; {script}", north.cluster.dir.display()));
+        north.cluster.start_node(1);
+    };
+    while_north_is_stopped("cp -a node-1 cold");
+
+    // East can only become the mirror of its direct copy, so north first changes its source.
+    north.wait_for("highwater mirror promote l");
+    north.run(&format!("highwater mirror reverse direct --source {}", east.bootstrap()));
+    north.wait_for("highwater mirror promote direct");
+    east.run(&format!("highwater mirror reverse l --source {}", north.bootstrap()));
+    // The old directory still mirrors west: east → west → north → east.
+    while_north_is_stopped("rm -r node-1; mv cold node-1");
+    let sites = [&east, &west, &north];
+    sites.into_iter().for_each(|site| wait_problem(site, "around a ring of sites"));
+
+    east.wait_for("highwater mirror promote l");
+    east.run("echo 11 | highwater produce t");
+    for site in sites {
+        wait_records(site, "t", 11);
+        assert_eq!(read(&site.cluster, "t"), read(&east.cluster, "t"));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_copy_notices_the_keys_that_its_source_has_lost_and_compacted_over() {
     let configs = "--config cleanup.policy=compact --config segment.ms=100 --config min.cleanable.dirty.ratio=0";
     let (east, west) = linked("lost-keys", [3, 1], &format!("{CREATE} {configs}"));
