@@ -235,23 +235,26 @@ fn assert_refused(nodes: &FixedNodes, command: &str, words: &str) {
 }
 
 fn wait_ready(nodes: &FixedNodes, node: u16) {
-    wait_for("the node is ready", DEADLINE, || {
+    wait_for(&format!("node {node} is ready with {}", nodes.binary()), DEADLINE, || {
         let log = log_of(nodes, node);
         (log.rfind("health: ready") > log.rfind("opening the metadata log")).then_some(())
     });
     nodes.wait_whole();
 }
 
-/// Changes configs until each node has written its first snapshot of the metadata.
+/// Changes configs, and waits until each node has written its first snapshot of the metadata.
+///
+/// A controller of an older release decodes up to 1 MiB of its log at each try to reach a node. Its build is not
+/// optimised, so many small changes would cost it its leadership on a busy machine.
 fn force_snapshots(nodes: &FixedNodes) {
     let has_snapshot = |node| nodes.dir.join(format!("node-{node}/data/metadata/snapshot")).exists();
     assert!(!(1..=3).any(has_snapshot));
-    // A snapshot follows 100,000 events, which are 200 of these requests.
-    for value in (26_000..26_400).take_while(|_| !(1..=3).all(has_snapshot)) {
+    // A calm log gets a snapshot after 256 KiB, which are ten of these requests.
+    for value in 26_000..26_010 {
         let config = AlterableConfig::default().with_name(text("share.record.lock.duration.ms"));
         let resource = AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE);
         let resource = resource.with_configs(vec![config.with_value(Some(text(&value.to_string())))]);
-        let resources = (0..500).map(|number| resource.clone().with_resource_name(text(&format!("group-{number}"))));
+        let resources = (0..100).map(|number| resource.clone().with_resource_name(text(&format!("{number:0250}"))));
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
         wait_for("the configs change", DEADLINE, || {
             exchange(&nodes.kafka(1), 1, &request).filter(|response| response.responses[0].error_code == 0)
