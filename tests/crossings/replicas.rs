@@ -307,9 +307,12 @@ fn a_compacted_copy_is_kept_while_its_leader_is_damaged() {
     let position = batches(&bytes).nth(1).unwrap().unwrap().position;
     bytes[position + 18] ^= 3;
     fs::write(&paths[1], bytes).unwrap();
-    story.0.start(leader, Under::Shim);
     story.0.environment.push(("HIGHWATER_KAFKA_HIGHWATER_SCRUB_INTERVAL_MS", "1000"));
     story.0.start(follower, Under::Shim);
+    // A follower that joined the ISR unaware of its damage could lead, and the copies would heal each other.
+    wait_for("the follower's scrub", DEADLINE, || story.0.log(follower).contains("disk are damaged").then_some(()));
+    story.0.environment.pop();
+    story.0.start(leader, Under::Shim);
     wait_for("the leader knows that no replica can repair it", DEADLINE, || {
         story.0.log(leader).contains("awaited_brokers=[]").then_some(())
     });
