@@ -9,6 +9,7 @@ use super::topics::{Partition, Topic};
 use crate::command::Command;
 use crate::group_change::GroupHeader;
 use crate::levels::{LEVEL_FEATURE, Level};
+use crate::purges::is_repartition;
 use crate::schemas::state::id_after_loss;
 use highwater_ids::*;
 use highwater_proto::metadata::Recovery;
@@ -135,6 +136,10 @@ impl Image {
                 if judged.as_deref().is_none_or(|judged| judged.verdict() != Verdict::Complete) {
                     self.note_lost_progress(partition);
                 }
+                // A job's purge counts records as done, but the surviving logs may lack their results.
+                if is_repartition(&topic.name) {
+                    self.purges.0.remove(&partition);
+                }
                 let chosen = judged.and_then(|judged| {
                     judged.leader_epoch = leader_epoch.0;
                     judged.leader.map(BrokerId)
@@ -206,5 +211,24 @@ fn emptied(group: &Group) -> Group {
         members: Default::default(),
         blobs,
         history: group.history.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_proto::metadata::StoredPurge;
+
+    #[test]
+    fn a_survivor_repeats_the_purges_of_operators_but_not_those_of_jobs() {
+        let mut image = Image::default();
+        let partitions = [(1, "orders"), (2, "job-repartition")].map(|(number, name)| {
+            let id = TopicPartition::new(TopicId(uuid::Uuid::from_u128(number)), 0);
+            image.add_unseen_partition((id.topic, name), vec![BrokerId(1)], LeaderEpoch(0));
+            image.purges.add(id, &StoredPurge { offset: 10, ..StoredPurge::default() });
+            id
+        });
+        image.recover(Recovery::default(), &BTreeSet::new());
+        assert_eq!(partitions.map(|id| image.purges.of(id).len()), [1, 0]);
     }
 }
