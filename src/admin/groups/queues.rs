@@ -95,7 +95,9 @@ pub(crate) async fn add_to_description(
     let mut total = sum(group.partitions.iter().filter_map(|row| row.queue.clone()));
     // A partition that is not loaded adds no failures. Without any loaded one, nobody has counted.
     total.failures_unknown = total.locked_unknown || (led.is_empty() && !group.partitions.is_empty());
-    total.waiting_unknown |= group.partitions.is_empty() && groups.has_lost_progress(&group.name);
+    let topics = BTreeSet::from_iter(group.partitions.iter().map(|row| row.topic.as_str()));
+    let is_incomplete = topics.is_empty() || topics.iter().any(|topic| lacks_partitions(group, topic, image));
+    total.waiting_unknown |= is_incomplete && groups.has_lost_progress(&group.name);
     group.queue = Some(total);
     group.redrive = groups.redrive_status(&group.name).ok().and_then(|status| redrive::summary(&status));
     let Some(target) = Target::of(image, &group.name) else { return };
@@ -106,6 +108,12 @@ pub(crate) async fn add_to_description(
         topic: target.topic,
         copies_records: target.copies_records,
     });
+}
+
+/// Whether the description leaves out some partitions of the topic.
+pub(crate) fn lacks_partitions(group: &DescribeGroupResponse, topic: &str, image: &Image) -> bool {
+    let listed = group.partitions.iter().filter(|row| row.topic == topic).count();
+    image.topic_by_name(topic).is_some_and(|topic| listed < topic.partitions.len())
 }
 
 /// Asks the brokers side by side. Returns their counts, and the brokers that did not respond.

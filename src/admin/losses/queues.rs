@@ -2,7 +2,7 @@
 
 use super::inquiry::Inquiry;
 use crate::groups::GroupsService;
-use crate::groups::queues::records_in;
+use crate::groups::queues::{lacks_partitions, records_in};
 use futures::future::join_all;
 use highwater_admin_api::losses::{Queue, Removal, has_letters, of_queue, unchecked, unwritten};
 use highwater_config::share::DEAD_LETTER_TOPIC;
@@ -59,7 +59,8 @@ impl Surveys {
 struct Survey<'a> {
     losses: BTreeMap<usize, Vec<Loss>>,
     used_topics: BTreeSet<&'a str>,
-    silent_groups: Vec<&'a str>,
+    /// Groups whose coordinator is silent, or that have lost all their progress. They may have read any topic.
+    unknown_groups: Vec<&'a str>,
 }
 
 pub(super) async fn find(inquiry: &Inquiry, surveys: &Surveys, changes: &[LossyChange]) -> Vec<Vec<Loss>> {
@@ -88,17 +89,17 @@ pub(super) async fn find(inquiry: &Inquiry, surveys: &Surveys, changes: &[LossyC
     }
     let _turn = inquiry.ask(surveys.turns.acquire()).await;
     let calls = Vec::from_iter(by_coordinator.values().map(|names| survey(inquiry, names, &removals)));
-    let (mut silent, mut used) = (Vec::new(), BTreeSet::new());
+    let (mut unknown, mut used) = (Vec::new(), BTreeSet::new());
     for found in join_all(calls).await {
         found.losses.into_iter().for_each(|(place, new)| add(&mut all[place], new));
-        silent.extend(found.silent_groups);
+        unknown.extend(found.unknown_groups);
         used.extend(found.used_topics);
     }
     if inquiry.may_be_routine && !is_repeated {
         surveys.note_unread(removals.keys().copied().filter(|topic| !used.contains(topic)), clock::now());
     }
-    for (place, removal) in removals.values().flatten().filter(|_| !silent.is_empty()) {
-        all[*place].extend(unchecked(&silent, *removal));
+    for (place, removal) in removals.values().flatten().filter(|_| !unknown.is_empty()) {
+        all[*place].extend(unchecked(&unknown, *removal));
     }
     all
 }
@@ -110,10 +111,17 @@ async fn survey<'a>(inquiry: &Inquiry, groups: &'a [&'a str], removals: &'a Remo
         let queues = join_all(calls).await;
         for (name, queue) in names.iter().copied().zip(queues) {
             let Some(queue) = queue else {
-                found.silent_groups.push(name);
+                found.unknown_groups.push(name);
                 continue;
             };
             let mut topics = BTreeSet::from_iter(queue.group.partitions.iter().map(|row| row.topic.as_str()));
+            if queue.group.queue.as_ref().is_some_and(|counts| counts.waiting_unknown) {
+                found.unknown_groups.extend(topics.is_empty().then_some(name));
+                let incomplete = topics.iter().filter(|topic| lacks_partitions(&queue.group, topic, &inquiry.image));
+                for (place, removal) in incomplete.filter_map(|topic| removals.get(topic)).flatten() {
+                    add(found.losses.entry(*place).or_default(), Vec::from_iter(unchecked(&[name], *removal)));
+                }
+            }
             topics.extend(queue.group.dead_letters.as_ref().map(|letters| letters.topic.as_str()));
             for (place, removal) in topics.into_iter().filter_map(|topic| removals.get(topic)).flatten() {
                 found.used_topics.insert(removal.topic);
