@@ -190,7 +190,8 @@ impl Coordinator {
     }
 
     async fn verify_once(&self, request: &Verification, is_retry: bool) -> PartitionResults {
-        match self.coordinator_of(&request.transactional_id) {
+        // A restored cluster lacks the topic of transactions, and a producer of KIP-890 never looks for its coordinator.
+        match self.locate(&request.transactional_id).await {
             Err(error) => all_failed(request, error),
             Ok(broker) if broker == self.broker => self.add(request, 0).await,
             Ok(broker) => match self.verifications.ask(broker, is_retry, request.clone()).await {

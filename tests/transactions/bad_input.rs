@@ -38,6 +38,15 @@ fn wrong_requests_are_refused_and_store_nothing() {
     play(&cluster.bootstrap(), &[AS_IN_KAFKA, STRICTER_THAN_KAFKA].concat());
 }
 
+/// A restored cluster has had no transaction, but the producers of the lost one may still run.
+#[test]
+fn a_producer_from_before_the_first_transaction_is_refused_for_good() {
+    let cluster = Cluster::start("transactions-no-topic", 1, &[]);
+    let wire = Wire::new(&cluster.bootstrap(), "restored".into());
+    let producer = RawProducer { wire: &wire, protocol: Protocol::New, id: 7, epoch: 0 };
+    assert_eq!(producer.produce(0, 0, "lost"), Err(InvalidProducerIdMapping));
+}
+
 #[test]
 #[ignore = "needs a running Apache Kafka"]
 fn apache_kafka_gives_the_same_answers() {
