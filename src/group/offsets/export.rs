@@ -5,7 +5,11 @@ use crate::coordinator::Coordinator;
 use crate::error::GroupError;
 use crate::machine::Machine;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::history::{Continuity, Position};
+use highwater_metadata::image::Image;
+use highwater_metadata::share_state::{from_steps, partition_of, unfolded};
 use highwater_platform::clock;
+use highwater_proto::metadata::Receipts;
 use highwater_tier::checkpoint::offsets::{PartitionOffset, SHARE_START, TopicOffsets};
 use std::sync::Arc;
 
@@ -36,6 +40,10 @@ impl Coordinator {
         for handle in groups.iter().filter(|handle| after.is_none_or(|(group, ..)| handle.group.as_str() >= group)) {
             let (group, state) = (handle.group.as_str(), handle.lock());
             let is_share = state.machine.is_share();
+            let unlettered = |topic: &str, partition| {
+                let id = TopicPartition::new(*image.topic_ids.get(topic).filter(|_| is_share)?, partition);
+                first_without_letter(id, &state.offsets.shares.all().get(&id)?.extras.receipts, &image)
+            };
             for (topic, partition, committed) in state.offsets.all_with_starts(&image) {
                 if after.is_some_and(|after| (group, &*topic, partition) <= after) {
                     continue;
@@ -45,7 +53,9 @@ impl Coordinator {
                 }
                 bytes += OFFSET_BYTES + committed.metadata.len();
                 let metadata = if is_share { SHARE_START } else { &*committed.metadata };
-                let offset = PartitionOffset { partition, offset: committed.offset, metadata: metadata.to_string() };
+                let offset =
+                    unlettered(&topic, partition).map_or(committed.offset, |first| first.min(committed.offset));
+                let offset = PartitionOffset { partition, offset, metadata: metadata.to_string() };
                 match page.last_mut().filter(|last| last.0 == group && last.1 == topic) {
                     Some((.., offsets)) => offsets.push(offset),
                     None => {
@@ -87,5 +97,51 @@ impl Coordinator {
             });
         }
         Ok(())
+    }
+}
+
+/// Returns the first dead record of a queue whose letter a fork may have taken. The queue's leader sets the group back
+/// only when it notices the fork, and a checkpoint may be written before that.
+fn first_without_letter(queue: TopicPartition, receipts: &[Receipts], image: &Image) -> Option<i64> {
+    let first_of = |receipts: &Receipts| {
+        let (partition, epoch) = (partition_of(&receipts.target)?, LeaderEpoch(receipts.target_epoch));
+        if image.forks(partition).last().is_none_or(|fork| fork.epoch <= epoch) {
+            return None;
+        }
+        let is_in_doubt = |end| {
+            let continuity = image.continuity(Position { partition, epoch, offset: Offset(end) });
+            matches!(continuity, Continuity::PartsAt(_) | Continuity::Undecided)
+        };
+        let (records, letters) = (unfolded(&receipts.source_ends), unfolded(&receipts.target_ends));
+        let lost = from_steps(&records).zip(from_steps(&letters)).filter(|(_, letter)| is_in_doubt(*letter));
+        lost.map(|(record_end, _)| record_end.max(1) - 1).min()
+    };
+    receipts.iter().filter(|it| partition_of(&it.source) == Some(queue)).filter_map(first_of).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_ids::{BrokerId, TopicId};
+    use highwater_metadata::share_state::{folded, key_of, to_steps};
+    use highwater_proto::metadata::{RecoveredPartition, RecoveredTopic, Recovery};
+
+    #[test]
+    fn a_checkpoint_passes_no_dead_record_whose_letter_is_lost() {
+        let [queue, letters] = [1, 2].map(|number| TopicPartition::new(TopicId(uuid::Uuid::from_u128(number)), 0));
+        let mut image = Image::default();
+        image.add_unseen_partition((letters.topic, "dlq"), vec![BrokerId(1)], LeaderEpoch(0));
+        let receipts = [Receipts {
+            source: Some(key_of(queue)),
+            target: Some(key_of(letters)),
+            source_ends: folded(&to_steps([4, 8, 6])),
+            target_ends: folded(&to_steps([1, 2, 3])),
+            ..Receipts::default()
+        }];
+        assert_eq!(first_without_letter(queue, &receipts, &image), None);
+        let partitions = vec![RecoveredPartition { end: 1, ..Default::default() }];
+        let topics = [(letters.topic.to_string(), RecoveredTopic { name: "dlq".into(), partitions })].into();
+        image.recover(Recovery { topics, ..Default::default() }, &Default::default());
+        assert_eq!([queue, letters].map(|id| first_without_letter(id, &receipts, &image)), [Some(5), None]);
     }
 }
