@@ -42,7 +42,7 @@ fn a_read_only_restore_never_changes_the_bucket_and_an_ordinary_one_notices_the_
     for command in ["tier sync", "tier claim --yes", "tier repair", "cluster restore --yes --topic orders --as copy"] {
         assert_refused(&drill, command, "--read-only");
     }
-    assert_refused(&drill, "cluster restore --yes", "its restore is complete");
+    assert_refused(&drill, "cluster restore --yes", "that restore is complete");
     assert_eq!(changes(&drill), [0.0; 2]);
 
     produce(&production, "orders", 100..200);

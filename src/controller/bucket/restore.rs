@@ -21,8 +21,8 @@ const PARTITIONS_PER_COMMAND: usize = 250;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreRefusal {
     #[error(
-        "this cluster has used a bucket before, or its restore is complete; restore into a new cluster with empty \
-         data directories, or a single topic with --topic"
+        "this cluster has used a bucket before. If a restore was interrupted here, that restore is complete. Otherwise \
+         restore into a new cluster with empty data directories, or a single topic with --topic"
     )]
     NotNew,
     #[error("this cluster has begun a restore {0}; repeat that, or begin again with empty data directories")]
