@@ -3,6 +3,7 @@
 use super::plan::Plan;
 use crate::source::Source;
 use highwater_config::topic_tiering::COPY_DISABLE;
+use highwater_controller::adoption::local_state;
 use highwater_controller::bucket::restore;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
@@ -45,6 +46,7 @@ pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummar
         )
     });
     let topics: Vec<&SavedTopic> = restore::topics(contents).collect();
+    let changelogs = local_state::warning(topics.iter().map(|topic| topic.name.as_str()));
     let stored: Vec<_> = contents.tiered_partitions().filter_map(|(_, entry)| entry.stored).collect();
     let groups: BTreeSet<String> = restore::offsets(contents).into_iter().map(|offsets| offsets.group).collect();
     RestoreSummary {
@@ -66,7 +68,7 @@ pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummar
             .iter()
             .map(|kept| TierCheckpoint { number: kept.number, time_ms: kept.modified_ms })
             .collect(),
-        warnings: plan.warnings.iter().cloned().chain(expiry).collect(),
+        warnings: plan.warnings.iter().cloned().chain(expiry).chain(changelogs).collect(),
         is_checked: true,
         holds_deletions: plan.holds_deletions,
         damage: plan.findings.damage.clone(),

@@ -7,5 +7,6 @@
 
 mod changes;
 pub mod inherited;
+pub mod local_state;
 pub(crate) mod partitions;
 pub mod plan;

@@ -2,6 +2,7 @@
 
 use super::bucket::SavedState;
 use super::topics::placed;
+use crate::adoption::local_state;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::share::DEAD_LETTER_TOPIC;
 use highwater_ids::*;
@@ -124,6 +125,12 @@ pub(super) fn lost_results(image: &Image, recovery: &Recovery) -> Option<String>
             first_listed(short, NAMED_MAX)
         )
     })
+}
+
+/// Warns of changelogs that may lack records, also those from after the last contact.
+pub(super) fn lost_changelogs(recovery: &Recovery) -> Option<String> {
+    let short = recovery.topics.values().filter(|it| it.partitions.iter().any(|it| it.verdict() != Verdict::Complete));
+    local_state::warning(short.map(|topic| topic.name.as_str())).map(|words| words + ".")
 }
 
 /// Warns of the share groups that may stay past dead records without letters. A group writes a lost letter again only

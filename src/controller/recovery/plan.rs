@@ -85,7 +85,7 @@ pub fn make(facts: PlanFacts) -> Plan {
     let short = saved.map(|saved| results::short_topics(&image, &recovery, saved, log_on)).unwrap_or_default();
     warnings.extend(groups::adopt_offsets(&mut image, &recovery, saved, short));
     warnings.extend(groups::lost_results(&image, &recovery).into_iter().chain(groups::returned(&before, saved)));
-    warnings.extend(groups::lost_letters(&image, &recovery));
+    warnings.extend(groups::lost_letters(&image, &recovery).into_iter().chain(groups::lost_changelogs(&recovery)));
     warnings.extend(level_and_hold(before.level(), image.level(), &examinations));
     recovery.warnings = warnings;
     recovery.token = token(&image, &recovery, &roster, checkpoint);

@@ -34,6 +34,14 @@ pub(crate) struct Losses {
     pub parted_at: BTreeMap<(String, i32), Offset>,
 }
 
+impl Losses {
+    /// Whether a partition of the topic is cut below its log start.
+    pub(super) fn begins_again(&self, topic: &str) -> bool {
+        let mut tails = self.tails.iter().filter(|((name, _), _)| name == topic);
+        tails.any(|(partition, tail)| self.parted_at.get(partition).is_some_and(|end| *end < tail.start))
+    }
+}
+
 impl Reversal<'_> {
     /// Fails until each tail has stopped its partition. From then on the link copies no group offsets for it.
     pub(super) async fn stopped_losses(&self) -> Result<Losses, Status> {

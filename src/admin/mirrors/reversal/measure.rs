@@ -2,6 +2,7 @@
 
 use super::losses::{Losses, Reversal, describe, topics_of};
 use crate::mirrors::retries::retried;
+use highwater_controller::adoption::local_state;
 use highwater_metadata::levels::Feature;
 use highwater_mirror::check::{Report, Severity};
 use highwater_mirror::source::client::Source;
@@ -19,13 +20,28 @@ impl Reversal<'_> {
         for topic in topics_of(&losses.tails) {
             let is_mirror = image.topic_ids.get(topic).is_some_and(|id| image.mirrors.is_read_only(*id));
             let (count, offsets) = describe(&losses.tails, topic);
-            let problem = format!("The other cluster never got the last {count} offsets: {offsets}.");
+            let problem = match image.schedule_target(topic).is_some() && losses.begins_again(topic) {
+                true => format!(
+                    "This cluster has deleted records that may still be pending in the other one, so the cut takes \
+                     {count} offsets: {offsets}. The link brings back those that the other cluster has."
+                ),
+                false => format!("The other cluster never got the last {count} offsets: {offsets}."),
+            };
             let (severity, remedy) = match self.cuts_tail {
                 true => (Severity::Warning, "--cut-tail allows their deletion."),
                 false if is_mirror => (Severity::Error, "Save the records that you need, and add --cut-tail."),
                 false => (Severity::Error, TAIL_REMEDY),
             };
             report.add(severity, "topic", topic, problem, remedy);
+        }
+        if let Some(words) = local_state::warning(topics_of(&losses.tails)) {
+            report.add(
+                Severity::Warning,
+                "link",
+                self.link,
+                "The cut takes records of changelogs.",
+                &format!("{words}."),
+            );
         }
         self.report_limits(&losses, report);
         for topic in topics_of(&losses.heads) {
@@ -72,8 +88,8 @@ impl Reversal<'_> {
             if let Some(refusal) = self.plan.rejoining.get(&id).and(image.require(Feature::MirrorRejoin).err()) {
                 report.add(Severity::Error, "topic", name, format!("It cannot be cut: {refusal}."), copy_again);
             }
-            let Some(tail) = losses.tails.get(&(name.to_string(), id.partition)) else { continue };
-            if image.tiers.partitions.get(&id).is_some_and(|entry| entry.covered_end() > common_end) {
+            let has_tail = losses.tails.contains_key(&(name.to_string(), id.partition));
+            if has_tail && image.tiers.partitions.get(&id).is_some_and(|entry| entry.covered_end() > common_end) {
                 let problem = "It is tiered beyond the offset where the two clusters part";
                 if let Err(refusal) = image.require(Feature::MirrorRejoin) {
                     let problem = format!("{problem}, so it cannot be cut: {refusal}.");
@@ -82,9 +98,6 @@ impl Reversal<'_> {
                     let remedy = "The cut takes all of such a partition, and the link copies and uploads it again.";
                     report.add(Severity::Warning, "topic", name, format!("{problem}."), remedy);
                 }
-            } else if common_end < tail.start && image.schedule_target(name).is_some() {
-                let problem = "This cluster has deleted records that may still be pending in the other one.";
-                report.add(Severity::Note, "topic", name, problem, "The cut takes all, and the link copies it again.");
             }
         }
     }
