@@ -171,7 +171,7 @@ async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest)
 
 async fn rebuild(
     cluster: &TierCluster,
-    Prepared { plan, schemas, mut summary, .. }: Prepared,
+    Prepared { source, plan, schemas, mut summary }: Prepared,
     checkpoint: u64,
     request: &RestoreRequest,
     progress: &Progress<RestoreResponse>,
@@ -194,7 +194,8 @@ async fn rebuild(
         claim::submit(cluster, BucketChange::RestorePartitions(partitions)).await?;
         progress.step("topics", done + 1, total).await;
     }
-    let refusals = offsets::restore(cluster, restore::offsets(contents), progress).await?;
+    let marked = source.checkpoint.supplement.as_ref().map(|it| it.marked_groups.clone()).unwrap_or_default();
+    let refusals = offsets::restore(cluster, restore::offsets(contents), marked, progress).await?;
     if let Some(reason) = refusals.values().next() {
         let groups = named("group", &Vec::from_iter(refusals.keys()));
         summary.warnings.push(format!("the offsets of {groups} were refused: {reason}"));

@@ -12,7 +12,7 @@ mod readers;
 use super::cluster::TierCluster;
 use super::restore::plan::Plan;
 use super::restore::schemas::SavedSchemas;
-use super::restore::{serving, summary};
+use super::restore::{offsets, serving, summary};
 use super::source::{self, Source};
 use super::{claim, inspection};
 use highwater_admin_context::progress::{Progress, refused};
@@ -130,11 +130,16 @@ pub(crate) async fn run(
 
     Hold { is_copied: true, ..hold }.renew(bucket, name).await.map_err(refused)?;
     cluster.parts.current_image().await?;
-    readers::mark(&cluster, hold.target, groups, *name == request.topic).await?;
+    readers::mark(&cluster, hold.target, &groups, *name == request.topic).await?;
     for partitions in restore::partitions(&contents, &cluster.parts.image(), replicas_max).map_err(refused)? {
         claim::submit(&cluster, BucketChange::RestoreTopic(partitions)).await?;
     }
     cluster.parts.current_image().await?;
+    // Backups and links do not carry the former readers, but they carry the marks of groups.
+    if let Err(status) = offsets::restore(&cluster, Vec::new(), Vec::from_iter(groups), &progress).await {
+        let reason = status.message();
+        summary.warnings.push(format!("at another site, or after another restore, groups may skip records: {reason}"));
+    }
     summary.not_served = serving::wait(&cluster, name, false, &progress).await;
     hold::release(bucket, name).await.map_err(refused)?;
     summary.holds_deletions &= cluster.parts.image().holds(HoldPart::Topic(hold.target));

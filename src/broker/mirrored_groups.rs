@@ -75,6 +75,14 @@ impl MirroredGroups for CoordinatedGroups {
         })
     }
 
+    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async move {
+            // The source's doctor names the group, and only there can a consumer end that finding.
+            let marked = self.groups.get().ok_or(STARTING)?.inherit_lost_progress(group, is_share, true).await;
+            marked.map_err(|error| error.to_string())
+        })
+    }
+
     fn renew<'a>(&'a self, is_chosen: &'a (dyn Fn(&str, &str) -> bool + Sync)) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             self.groups

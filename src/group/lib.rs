@@ -32,7 +32,7 @@
 //!
 //! State that must outlive the coordinator is in two places. Members, generation and assignment are in the metadata
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`. If that loses records,
-//! `lost_progress` keeps the groups from skipping any.
+//! `lost_progress` keeps the groups from skipping any, and `inherited_losses` does so in a mirror or after a restore.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
 //! `settings` have all bounds. `memory` counts the heap of all groups, `admission` refuses more, and `dormant` is the
@@ -60,6 +60,7 @@ mod features;
 #[cfg(test)]
 mod golden_scripts;
 mod handle;
+mod inherited_losses;
 pub mod lag;
 mod lag_watch;
 mod leadership;

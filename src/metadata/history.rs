@@ -11,7 +11,7 @@
 use crate::encoding::{CodecError, digest};
 use crate::share_state::{key_of, partition_of};
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use highwater_proto::metadata::{EarlierCopy, HistorySection, StoredFork};
+use highwater_proto::metadata::{EarlierCopy, HistorySection, SourceLoss, StoredFork};
 use imbl::{OrdMap, OrdSet};
 use prost::Message;
 use std::collections::BTreeSet;
@@ -60,6 +60,8 @@ pub struct History {
     pub(crate) forks: OrdMap<TopicPartition, Vec<Fork>>,
     /// The seals that reversals have replaced, the newest first (`image/mirrored_records.rs`).
     pub(crate) earlier_copies: OrdMap<TopicPartition, Vec<EarlierCopy>>,
+    /// The copied offsets that the source of a mirror has lost, the oldest loss first (`image/source_losses.rs`).
+    pub(crate) source_losses: OrdMap<TopicPartition, Vec<SourceLoss>>,
     /// The partitions with an open fork. Derived from `forks`.
     open: OrdSet<TopicPartition>,
     /// The groups whose partition of `__consumer_offsets` has lost records, each with the time at which the group went
@@ -149,6 +151,7 @@ impl History {
     pub(crate) fn forget(&mut self, id: TopicPartition) {
         self.earlier_copies.remove(&id);
         self.former_readers.remove(&id);
+        self.source_losses.remove(&id);
         if self.forks.contains_key(&id) {
             self.forks.remove(&id);
             self.open.remove(&id);
@@ -167,7 +170,8 @@ impl History {
         let marked_damage = self.marked_damage.clone().into_iter().collect();
         let earlier_copies = self.earlier_copies.values().flatten().cloned().collect();
         let former_readers = self.former_readers.values().cloned().collect();
-        HistorySection { earlier_copies, former_readers, forks: forks.collect(), lost_progress, marked_damage }
+        let (forks, source_losses) = (forks.collect(), self.source_losses.values().flatten().cloned().collect());
+        HistorySection { earlier_copies, former_readers, forks, lost_progress, marked_damage, source_losses }
             .encode_to_vec()
     }
 
@@ -192,6 +196,11 @@ impl History {
             let id = partition_of(&readers.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("a list of readers names no topic".to_string()))?;
             history.former_readers.insert(id, readers);
+        }
+        for loss in section.source_losses {
+            let id = partition_of(&loss.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("the loss of a source names no partition".to_string()))?;
+            history.source_losses.entry(id).or_default().push(loss);
         }
         Ok(history)
     }

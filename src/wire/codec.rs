@@ -32,6 +32,9 @@ pub const HOLD_TAG: i32 = 10_022;
 /// A tagged field of DescribeAcls with the id of a former source. The response repeats the tag, and lists only that
 /// cluster's ACLs that were revoked here.
 pub const REVOKED_ACLS_TAG: i32 = 10_023;
+/// A tagged field of ListGroups, by which a link asks for the groups that may have lost progress. The response repeats it
+/// in each of them.
+pub const LOST_PROGRESS_TAG: i32 = 10_024;
 
 /// The most tagged fields in a request header. Kafka defines none yet.
 const HEADER_TAGS_MAX: u32 = 64;

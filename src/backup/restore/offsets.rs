@@ -1,4 +1,4 @@
-//! Brings the group offsets of a checkpoint to their coordinators.
+//! Brings the group offsets of a checkpoint to their coordinators, and the marks of lost progress.
 
 use crate::cluster::TierCluster;
 use futures::future::join_all;
@@ -7,10 +7,12 @@ use highwater_admin_context::progress::{Progress, refused};
 use highwater_group::coordinator::Coordinator;
 use highwater_group::error::GroupError;
 use highwater_ids::BrokerId;
+use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 use highwater_proto::admin::*;
 use highwater_proto::rpc;
 use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
+use highwater_tier::checkpoint::supplement::MarkedGroup;
 use prost::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -26,17 +28,21 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The restore fails if no commit succeeds for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the groups whose offsets were refused, with the reasons.
+/// Returns the groups whose offsets were refused, with the reasons. Only the restore of a cluster has `offsets`.
 pub(crate) async fn restore(
     cluster: &TierCluster,
     offsets: Vec<TopicOffsets>,
+    marked: Vec<MarkedGroup>,
     progress: &Progress<RestoreResponse>,
 ) -> Result<BTreeMap<String, String>, Status> {
     let mut pending: VecDeque<RestoredOffsets> = offsets.iter().flat_map(encode).collect();
+    if cluster.parts.image().allows(Feature::Forks) {
+        pending.extend(marked.into_iter().map(encode_mark));
+    }
     let (total, mut refusals, mut progressed_at) = (pending.len(), BTreeMap::new(), clock::now());
     while !pending.is_empty() {
         // A second command has completed the restore, and clients may have moved their offsets since.
-        if !cluster.parts.image().tiers.bucket.is_restoring() {
+        if !offsets.is_empty() && !cluster.parts.image().tiers.bucket.is_restoring() {
             break;
         }
         let (left, mut last_error) = (pending.len(), String::new());
@@ -101,14 +107,18 @@ pub(crate) async fn commit_here(
 
 async fn commit(
     groups: &Coordinator,
-    RestoredOffsets { group, topic, partitions }: RestoredOffsets,
+    RestoredOffsets { group, topic, partitions, lost_progress }: RestoredOffsets,
 ) -> RestoredOffsetsResult {
     use GroupError::*;
     let decode = |RestoredOffset { partition, offset, metadata }| PartitionOffset { partition, offset, metadata };
     let offsets = TopicOffsets { group, topic, partitions: partitions.into_iter().map(decode).collect() };
-    let committed = match groups.locate(&offsets.group).await {
-        Ok(_) => groups.restore_offsets(offsets).await,
-        Err(error) => Err(error),
+    let committed = match (groups.locate(&offsets.group).await, lost_progress) {
+        (Ok(_), None) => groups.restore_offsets(offsets).await,
+        (Ok(_), Some(LostProgress { is_share, has_resumed })) => {
+            let marked = groups.inherit_lost_progress(&offsets.group, is_share, has_resumed).await;
+            marked.and_then(|is_stored| is_stored.then_some(()).ok_or(NotAvailable))
+        }
+        (Err(error), _) => Err(error),
     };
     let (error, is_retriable) = match committed {
         Ok(()) => (String::new(), false),
@@ -128,6 +138,12 @@ fn encode(offsets: &TopicOffsets) -> Vec<RestoredOffsets> {
         group: offsets.group.clone(),
         topic: offsets.topic.clone(),
         partitions: chunk.iter().cloned().map(one).collect(),
+        lost_progress: None,
     });
     commits.collect()
+}
+
+fn encode_mark(MarkedGroup { name, is_share, has_resumed }: MarkedGroup) -> RestoredOffsets {
+    let lost_progress = Some(LostProgress { is_share, has_resumed });
+    RestoredOffsets { group: name, lost_progress, ..RestoredOffsets::default() }
 }

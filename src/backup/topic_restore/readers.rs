@@ -8,6 +8,8 @@ use highwater_metadata::history::{FormerReaders, HistoryChange, former_readers, 
 use highwater_metadata::intent::Intent;
 use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
+use highwater_tier::checkpoint::offsets::{SHARE_START, TopicOffsets};
+use highwater_tier::checkpoint::supplement::MarkedGroup;
 use std::collections::BTreeSet;
 use tonic::Status;
 
@@ -15,19 +17,25 @@ pub(super) const UNMARKED: &str = "until the upgrade is finalized, groups that b
     ones; use `highwater group reset-offsets` before you start their consumers";
 
 /// Returns the groups that had progress in the topic. An empty group goes with its last topic, so the image may lack it.
-pub(super) fn saved_in(source: &Source, topic: &str) -> BTreeSet<String> {
+pub(super) fn saved_in(source: &Source, topic: &str) -> BTreeSet<MarkedGroup> {
     let newest = source.checkpoint.supplement.iter().flat_map(|it| &it.newest_offsets);
     let all = source.checkpoint.contents.offsets.values().flatten().chain(newest);
-    all.filter(|it| it.topic == topic).map(|it| it.group.clone()).collect()
+    let reader = |it: &TopicOffsets| MarkedGroup {
+        name: it.group.clone(),
+        is_share: it.partitions.iter().any(|one| one.metadata == SHARE_START),
+        has_resumed: true,
+    };
+    all.filter(|it| it.topic == topic).map(reader).collect()
 }
 
 /// Stores these groups and the present ones. The topic must come later, because running consumers begin it at once.
 pub(super) async fn mark(
     cluster: &TierCluster,
     topic: TopicId,
-    mut groups: BTreeSet<String>,
+    readers: &BTreeSet<MarkedGroup>,
     keeps_name: bool,
 ) -> Result<(), Status> {
+    let mut groups = BTreeSet::from_iter(readers.iter().map(|group| group.name.clone()));
     let with_progress = if keeps_name { group_digests(&groups) } else { Vec::new() };
     let image = cluster.parts.image();
     groups.extend(image.groups.groups.keys().cloned());

@@ -22,7 +22,7 @@ use highwater_tier::checkpoint::offsets::GroupOffsets;
 use highwater_tier::checkpoint::schemas::SchemasObject;
 use highwater_tier::checkpoint::secrets::SealedSecrets;
 use highwater_tier::checkpoint::storage::{self, Listed};
-use highwater_tier::checkpoint::supplement::{LogEnd, OwnerContact, SavedConfigs, Supplement};
+use highwater_tier::checkpoint::supplement::{LogEnd, MarkedGroup, OwnerContact, SavedConfigs, Supplement};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,6 +30,8 @@ use uuid::Uuid;
 
 /// An idle cluster writes a checkpoint this often, so that its age tells a restore when the cluster last ran.
 const UNCHANGED_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How long checkpoints keep the mark of a group that has gone on. This is the default retention of offsets.
+const RESUMED_MARK_MS: i64 = 7 * 24 * 3_600_000;
 /// Partitions of `__consumer_offsets` that are read at a time.
 const OFFSET_READS_MAX: usize = 16;
 /// Nodes whose addresses a checkpoint has.
@@ -133,6 +135,7 @@ impl Writer {
             untiered_ends: untiered_ends.filter(|_| image.allows(Feature::Hold)),
             mirrors: (image.allows(Feature::Hold) && !image.mirrors.is_unused()).then(|| image.mirrors.clone()),
             forks: image.history.closed_forks().collect(),
+            marked_groups: MarkedGroup::all_of(&image, time_ms - RESUMED_MARK_MS),
         };
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =

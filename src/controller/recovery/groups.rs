@@ -66,6 +66,10 @@ pub(super) fn adopt_offsets(
             image.mark_lost_group(&one.group, one.partitions.iter().any(|it| it.metadata == SHARE_START));
         }
     }
+    let supplement = saved.filter(|_| is_newer).and_then(|saved| saved.checkpoint.supplement.as_ref());
+    for group in supplement.into_iter().flat_map(|it| &it.marked_groups) {
+        image.mark_lost_group(&group.name, group.is_share);
+    }
     let mut warnings = Vec::new();
     if !short.is_empty() && !behind.is_empty() {
         image.apply(image.index, &hold::command((0..count).map(|number| (HoldPart::SavedOffsets(number), None))));

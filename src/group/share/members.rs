@@ -66,7 +66,7 @@ impl Coordinator {
 
     /// Finds a group, whose type the caller checks under its lock. A missing one is created as a share group, which the
     /// caller's next event stores.
-    pub(super) async fn share_group_or_new(&self, group: &str) -> Result<LedGroup, GroupError> {
+    pub(crate) async fn share_group_or_new(&self, group: &str) -> Result<LedGroup, GroupError> {
         self.check_group_id(group)?;
         let partition = self.runtime.partition_of(group)?;
         // Enabling ends the way back to an earlier release, so a request that is refused must not do it.

@@ -41,6 +41,9 @@ impl Image {
                 + grown(&before.history.earlier_copies, &self.history.earlier_copies, |_, copies| {
                     ENTRY_BYTES / 2 + 2 * size_of_val(&copies[..])
                 })
+                + grown(&before.history.source_losses, &self.history.source_losses, |_, losses| {
+                    ENTRY_BYTES / 2 + 2 * size_of_val(&losses[..])
+                })
                 + grown(&before.history.former_readers, &self.history.former_readers, |_, readers| {
                     ENTRY_BYTES + size_of_val(&readers.groups[..])
                 })

@@ -37,6 +37,7 @@ pub mod retention;
 mod root;
 pub mod schedules;
 mod share_groups;
+mod source_losses;
 pub mod tier_notes;
 pub mod tiers;
 pub mod topics;

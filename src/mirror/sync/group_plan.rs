@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 pub(crate) struct FetchedGroup {
     pub listed: ListedGroup,
     pub found: SourceOffsets,
+    /// For people, by topic: an offset in `found` that is lower than the source's.
+    pub lowered: BTreeMap<String, String>,
 }
 
 /// One link in one image.
@@ -36,6 +38,18 @@ impl<'a> LinkView<'a> {
         let (id, _) = self.mirror(&offset.topic).filter(|(_, mirror)| mirror.is_copying() && !self.link.paused)?;
         let id = TopicPartition::new(id, offset.partition);
         self.image.mirrors.partition(id).is_some_and(|partition| !partition.has_parted()).then_some(id)
+    }
+
+    /// Lowers the offsets that may count records which the source has lost.
+    pub(crate) fn lower(&self, group: &mut FetchedGroup) {
+        for theirs in &mut group.found.offsets {
+            let Some((topic, _)) = self.mirror(&theirs.topic) else { continue };
+            let safe = self.image.before_source_losses(TopicPartition::new(topic, theirs.partition), theirs.offset);
+            if safe < theirs.offset {
+                group.lowered.insert(theirs.topic.clone(), theirs.lowering(safe));
+                theirs.offset = safe;
+            }
+        }
     }
 
     /// Returns the time from which members here count as a move of the group.
@@ -104,7 +118,10 @@ impl<'a> LinkView<'a> {
                 _ if is_equal && reachable < *offset => {
                     format!("its offset {offset} in {place} is ahead of the source's end, so it is {reachable} here")
                 }
-                _ if is_equal => continue,
+                _ if is_equal => match group.lowered.get(topic) {
+                    Some(remark) => remark.clone(),
+                    None => continue,
+                },
                 Some(ours) if has_moved => {
                     format!("it is at {ours} in {place} here and at {offset} at the source, so it repeats records")
                 }

@@ -13,6 +13,16 @@ pub struct GroupOffset {
     pub metadata: String,
 }
 
+impl GroupOffset {
+    /// Tells people why the link copies `safe` in place of this offset of the source.
+    pub fn lowering(&self, safe: Offset) -> String {
+        let GroupOffset { topic, partition, offset, .. } = self;
+        format!(
+            "its offset {offset} in {topic}-{partition} may count records that the source has lost, so it is {safe} here"
+        )
+    }
+}
+
 /// The offsets to store for one group.
 #[derive(Clone, Debug)]
 pub struct OffsetCopy {
@@ -49,6 +59,9 @@ pub trait MirroredGroups: Send + Sync + 'static {
 
     /// Resolves once the offsets are replicated. Returns false, and stores nothing, if the group has run here.
     fn store(&self, copy: OffsetCopy) -> BoxFuture<'_, Result<bool, String>>;
+
+    /// Lets a group begin at the oldest record where it has no offset. Returns false until that is stored.
+    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool) -> BoxFuture<'a, Result<bool, String>>;
 
     /// Lets the retention of old offsets begin again. `is_chosen` gets the name of a group and that of a topic.
     fn renew<'a>(&'a self, is_chosen: &'a (dyn Fn(&str, &str) -> bool + Sync)) -> BoxFuture<'a, Result<(), String>>;

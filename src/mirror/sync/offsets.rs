@@ -26,6 +26,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
 const UNLISTED_WAIT: Duration = Duration::from_secs(3);
 /// Offsets that are held back for longer are a problem of the link.
 const HELD_PATIENCE: Duration = Duration::from_secs(60);
+/// Coordinators store new marks of lost progress once a second.
+const MARKS_WAIT: Duration = Duration::from_secs(3);
+const MARKS_PAUSE: Duration = Duration::from_millis(100);
 
 /// The groups of one link as of its last round. Bound: the groups of the source that this broker coordinates.
 #[derive(Debug, Default)]
@@ -144,6 +147,10 @@ impl OffsetCopier {
             }
         }
 
+        if !link.paused {
+            failure = failure.or(copy_marks(context, &fetched, is_final).await.err());
+        }
+
         let image = context.quorum.image();
         let view = LinkView { image: &image, link, selection };
         let newest = counted_offsets(view, &fetched);
@@ -161,6 +168,7 @@ impl OffsetCopier {
         let image = context.quorum.image();
         let Some(link) = image.mirrors.links.get(&link.name) else { return Ok(()) };
         let view = LinkView { image: &image, link, selection };
+        fetched.iter_mut().for_each(|group| view.lower(group));
         for groups in fetched.chunks(WRITES_AT_ONCE) {
             let writes = Vec::from_iter(groups.iter().map(|group| self.store(context, view, group, &readable)));
             for (group, result) in groups.iter().zip(join_all(writes).await) {
@@ -204,7 +212,7 @@ impl OffsetCopier {
         for (groups, is_stable) in [(others, false), (stable, true)] {
             let found = source_groups::positions(source, broker, &groups, is_stable).await?;
             let both = groups.into_iter().zip(found);
-            fetched.extend(both.map(|(listed, found)| found.map(|found| FetchedGroup { listed, found })));
+            fetched.extend(both.map(|(listed, found)| Ok(FetchedGroup { listed, found: found?, lowered: [].into() })));
         }
         Ok(fetched)
     }
@@ -239,6 +247,31 @@ impl OffsetCopier {
         let awaited = self.held.obstacle().map(|(partition, _)| partition);
         let progress = view.compare(group, &here, has_moved, awaited.as_deref());
         Ok(KnownGroup { progress, stored, listed_at: clock::now() })
+    }
+}
+
+/// Marks the groups that have lost progress at the source. The last round before a promotion waits for the marks.
+async fn copy_marks(context: &SyncContext, groups: &[FetchedGroup], is_final: bool) -> Result<(), SyncError> {
+    let mut pending = Vec::from_iter(groups.iter().map(|group| &group.listed).filter(|it| it.has_lost_progress));
+    let deadline = clock::now() + MARKS_WAIT;
+    loop {
+        let (mut left, mut failure) = (Vec::new(), None);
+        for group in pending {
+            match context.groups.mark_lost(&group.name, group.is_share).await {
+                Ok(true) => {}
+                Ok(false) if clock::now() < deadline || !is_final => left.push(group),
+                Ok(false) => failure = Some((group, "the controller has not stored it yet".to_string())),
+                Err(reason) => failure = Some((group, reason)),
+            }
+        }
+        if let Some((ListedGroup { name, .. }, reason)) = failure {
+            return Err(SyncError::Local(format!("cannot note that group {name} has lost progress: {reason}")));
+        }
+        if left.is_empty() || !is_final {
+            return Ok(());
+        }
+        pending = left;
+        tokio::time::sleep(MARKS_PAUSE).await;
     }
 }
 

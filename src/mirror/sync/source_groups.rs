@@ -5,9 +5,11 @@ use super::groups::GroupOffset;
 use crate::source::client::{Source, Target};
 use crate::source::metadata::SourceMetadata;
 use crate::source::offsets::OffsetQuery;
+use bytes::Bytes;
 use futures::future::join_all;
 use highwater_ids::{BrokerId, Offset};
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
+use highwater_wire::codec::LOST_PROGRESS_TAG;
 use highwater_wire::error_code::ErrorCode;
 use highwater_wire::share::offsets::{DescribeShareGroupOffsetsRequest, DescribedGroup};
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -31,6 +33,8 @@ pub struct ListedGroup {
     pub is_share: bool,
     /// The source knows types of groups. Older ones have no configs of groups either.
     pub may_have_configs: bool,
+    /// At the source, the group begins at the oldest record where it has no offset.
+    pub has_lost_progress: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -53,13 +57,16 @@ pub async fn confirm_coordinators(source: &Source, metadata: &SourceMetadata) ->
 
 /// Returns the groups that one broker of the source coordinates.
 pub async fn list(source: &Source, broker: BrokerId) -> Result<Vec<ListedGroup>, SyncError> {
-    let response = source.call(Target::Broker(broker), 4..=5, &ListGroupsRequest::default()).await?;
+    let mut request = ListGroupsRequest::default();
+    request.unknown_tagged_fields.insert(LOST_PROGRESS_TAG, Bytes::from_static(&[1]));
+    let response = source.call(Target::Broker(broker), 4..=5, &request).await?;
     SyncError::check(response.error_code, "list its groups")?;
     let groups = response.groups.iter().map(|group| ListedGroup {
         name: group.group_id.to_string(),
         has_members: !matches!(group.group_state.as_str(), "Empty" | "Dead"),
         is_share: group.group_type.eq_ignore_ascii_case("share"),
         may_have_configs: !group.group_type.is_empty(),
+        has_lost_progress: group.unknown_tagged_fields.contains_key(&LOST_PROGRESS_TAG),
     });
     Ok(groups.collect())
 }

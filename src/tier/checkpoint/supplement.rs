@@ -7,6 +7,7 @@ use highwater_config::broker::BrokerConfigs;
 use highwater_config::definition::{Change, Definition, Effect};
 use highwater_config::{acl, coordinator, general, tier, topic, transaction};
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Mirrors;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,6 +59,31 @@ pub struct Supplement {
     /// The forks whose offsets are known. There are none below feature level 6.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub forks: Vec<(TopicPartition, LeaderEpoch, Offset)>,
+    /// The groups whose missing offsets may have been lost. There are none below feature level 6.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub marked_groups: Vec<MarkedGroup>,
+}
+
+/// A group that begins at the oldest record where it has no progress.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MarkedGroup {
+    pub name: String,
+    pub is_share: bool,
+    /// It has had a member or a commit since the loss.
+    pub has_resumed: bool,
+}
+
+impl MarkedGroup {
+    /// Lists the groups of the image that have not gone on before `since_ms`.
+    pub fn all_of(image: &Image, since_ms: i64) -> Vec<MarkedGroup> {
+        let marks = image.history.lost_progress.iter().filter(|(_, ms)| **ms == 0 || **ms >= since_ms);
+        let group = |(name, resumed_ms): (&String, &i64)| MarkedGroup {
+            name: name.clone(),
+            is_share: image.share_group(name).is_some(),
+            has_resumed: *resumed_ms != 0,
+        };
+        marks.map(group).collect()
+    }
 }
 
 /// The end of a replica's log. A log has all committed records of a log with a lower end.

@@ -3,7 +3,7 @@
 use super::outcome::Outcome;
 use crate::mirrors::links::{LinkTopics, Links};
 use crate::mirrors::local_groups;
-use highwater_ids::{BrokerId, Offset};
+use highwater_ids::{BrokerId, Offset, TopicPartition};
 use highwater_mirror::source::client::Source;
 use highwater_mirror::source::metadata::SourceMetadata;
 use highwater_mirror::source::offsets::OffsetQuery;
@@ -69,6 +69,7 @@ impl OffsetComparison<'_> {
         let partitions = Vec::from_iter(BTreeSet::from_iter(partitions.map(|it| (it.topic.clone(), it.partition))));
         let ends = self.source.offsets(self.metadata, &partitions, OffsetQuery::End).await;
         let ends = BTreeMap::from_iter(partitions.into_iter().zip(ends));
+        let image = self.links.image();
 
         for ((name, ours), theirs) in names.iter().zip(ours).zip(theirs) {
             let subject = format!("group {name}");
@@ -86,12 +87,15 @@ impl OffsetComparison<'_> {
             let (mut verdicts, mut is_compared) = (Vec::new(), false);
             for committed in &theirs.offsets {
                 let Some(end) = ends.get(&(committed.topic.clone(), committed.partition)) else { continue };
+                let Some((topic, mirror)) = self.topics.get(&committed.topic) else { continue };
+                let id = TopicPartition::new(*topic, committed.partition);
+                let safe = image.before_source_losses(id, committed.offset);
                 // The link stores an offset beyond the end as that end.
-                let wanted = end.as_ref().map_or(committed.offset, |end| committed.offset.min(*end));
+                let wanted = end.as_ref().map_or(safe, |end| safe.min(*end));
                 let key = (name.clone(), committed.topic.clone(), committed.partition);
                 let first = *first_seen.entry(key).or_insert(wanted);
-                let is_promoted = self.topics.get(&committed.topic).is_some_and(|(_, topic)| topic.is_promoted());
-                verdicts.extend(judge(committed, first.min(wanted), is_promoted, &ours));
+                let lowering = || (safe < committed.offset).then(|| (false, committed.lowering(safe)));
+                verdicts.extend(judge(committed, first.min(wanted), mirror.is_promoted(), &ours).or_else(lowering));
                 is_compared = true;
             }
             outcome.compared.groups += u64::from(is_compared);

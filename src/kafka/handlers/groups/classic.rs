@@ -12,6 +12,7 @@ use highwater_group::classic::Description;
 use highwater_group::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
 use highwater_group::error::GroupError;
 use highwater_group::overview::Listing;
+use highwater_wire::codec::LOST_PROGRESS_TAG;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -229,7 +230,13 @@ pub(crate) async fn list(
     let lower = |filter: &[StrBytes]| filter.iter().map(|name| name.to_lowercase()).collect::<Vec<_>>();
     let states = lower(&request.states_filter);
     let types = lower(&request.types_filter);
-    list_response(context.version, context.services.groups.list(), &states, &types)
+    let mut response = list_response(context.version, context.services.groups.list(), &states, &types);
+    if request.unknown_tagged_fields.contains_key(&LOST_PROGRESS_TAG) {
+        for group in response.groups.iter_mut().filter(|it| context.services.groups.has_lost_progress(&it.group_id)) {
+            group.unknown_tagged_fields.insert(LOST_PROGRESS_TAG, Bytes::from_static(&[1]));
+        }
+    }
+    response
 }
 
 fn list_response(version: i16, listing: Listing, states: &[String], types: &[String]) -> ListGroupsResponse {

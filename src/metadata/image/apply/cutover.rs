@@ -167,7 +167,10 @@ impl Change<'_> {
             ..MirrorPartition::default()
         };
         self.edit_link(link, |link| link.removed_topics.retain(|removed| removed != name))?;
-        self.partitions_of(id).for_each(|partition| self.image.remember_seal(partition));
+        for partition in self.partitions_of(id) {
+            self.image.remember_seal(partition);
+            self.image.history.source_losses.remove(&partition);
+        }
         self.insert_mirror_topic(
             link,
             id,
@@ -201,6 +204,9 @@ impl Change<'_> {
         }
         self.image.require_unprotected(&self.name_of(id.topic), "its tail cannot be cut off")?;
         self.check_untiered(std::iter::once((id, common_end)))?;
+        if let Some(Fault::Diverged { end }) = self.image.mirrors.partition(id).and_then(|partition| partition.fault) {
+            self.image.note_source_loss(id, common_end..end);
+        }
         self.edit_partition(id, |partition| {
             partition.unseal();
             partition.reversal = Some(Reversal { common_end, epoch, cuts_tail: true });
