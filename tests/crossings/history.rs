@@ -1,5 +1,6 @@
 //! Groups and transactions meet a log that has lost records, and a topic that was created again.
 
+use crate::mirror::support::create_link;
 use crate::queues::{configure, json_of, records, run, try_run, wait_described, wait_for_finding, wait_for_letters};
 use crate::support::{Cluster, leaders, wait_for};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -179,6 +180,8 @@ fn assert_no_job_is_skipped(cluster: &Cluster) {
         "{described}"
     );
     wait_for_finding(cluster, "may have lost their progress: 'readers' and 'workers'");
+    let losses = run(cluster, "highwater topic delete jobs --dry-run 2>&1");
+    assert!(losses.contains("workers") && losses.contains("may still need topic jobs"), "{losses}");
     // The next coordinator knows of the loss too.
     place(cluster, OFFSETS, "1");
     assert_eq!(work(cluster, 100, "accept"), Vec::from_iter((101..=200).map(|value: i32| value.to_string())));
@@ -242,6 +245,54 @@ fn a_group_without_members_that_has_lost_its_offsets_is_not_taken_for_a_new_one(
     wait_for_finding(&cluster, "may have lost their progress: 'assigned'");
     commit(&consumer(&cluster, "assigned", "latest"), 10);
     wait_until_no_group_is_named(&cluster);
+}
+
+/// Promotes a mirror of the cluster, and restores its backup. Both must give all 100 jobs to both groups.
+fn assert_no_copy_skips_a_job(cluster: Cluster, name: &str, settings: &[&str]) {
+    let jobs = Vec::from_iter((101..=200).map(|value: i32| value.to_string()));
+    let mirror = Cluster::start(&format!("{name}-mirror"), 1, &SETTINGS);
+    create_link(&mirror, &cluster.bootstrap(), "l", "jobs");
+    wait_for("the promotion", DEADLINE, || try_run(&mirror, "highwater mirror promote l").ok().then_some(()));
+    run(&cluster, "highwater tier sync");
+    drop(cluster);
+    let restored = Cluster::start(&format!("{name}-restored"), 1, settings);
+    run(&restored, "highwater cluster restore --yes --max-replicas 1");
+    let offsets = [&mirror, &restored].map(|copy| ["readers", "new"].map(|group| committed(copy, group)));
+    assert_eq!(offsets, [[Offset::Offset(5), Offset::Invalid]; 2]);
+    for copy in [&mirror, &restored] {
+        assert_eq!(work(copy, 100, "accept"), jobs);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn lost_progress_is_no_fresh_start_in_a_mirror_or_after_a_restore() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("highwater.tier.url={}", bucket.path().display());
+    let settings = [&SETTINGS[..], &[&url]].concat();
+    let cluster = Cluster::start("history-carried", 3, &settings);
+    cluster.create_topic("jobs", 1, 3, &["remote.storage.enable=true"]);
+    run(&cluster, "seq 5 | highwater produce jobs");
+    committed(&cluster, "any");
+    place(&cluster, OFFSETS, "2,3");
+    lose(&cluster, OFFSETS, || leave_jobs_waiting(&cluster));
+    cluster.start_node(2);
+    assert_no_copy_skips_a_job(cluster, "history-carried", &settings);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn the_readers_of_a_restored_topic_skip_nothing_in_a_mirror_or_after_a_restore() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("highwater.tier.url={}", bucket.path().display());
+    let settings = [&SETTINGS[..], &[&url]].concat();
+    let cluster = Cluster::start("history-readers", 1, &settings);
+    cluster.create_topic("jobs", 1, 1, &["remote.storage.enable=true"]);
+    run(&cluster, "seq 5 | highwater produce jobs");
+    leave_jobs_waiting(&cluster);
+    run(&cluster, "highwater tier sync; highwater topic delete jobs --yes");
+    run(&cluster, "highwater cluster restore --topic jobs --yes; highwater cluster hold release --yes");
+    assert_no_copy_skips_a_job(cluster, "history-readers", &settings);
 }
 
 #[test]

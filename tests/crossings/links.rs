@@ -113,6 +113,25 @@ fn a_mirror_says_where_its_recovered_source_parts_and_follows_it() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn a_group_stays_at_the_cut_although_its_source_keeps_an_offset_of_lost_records() {
+    let (east, west) = (Site::start("links-stale-east", 3), Site::start("links-stale-west", 1));
+    leave_first_node_behind(&east, &west, &east);
+    recover_from_first_node(&east);
+    write(&east, "east", 30);
+    // Kafka would have kept the first of these offsets from before the loss.
+    commit(&east.cluster, "stale", "whole", 108);
+    commit(&east.cluster, "later", "whole", 120);
+    west.wait_for("highwater mirror reverse l single some whole --cut-tail");
+    wait_offset(&west, "later", "whole", Some(120));
+    let remark = "its offset 108 in whole-0 may count records that the source has lost, so it is 100 here";
+    east.wait_for("highwater cluster hold release --yes");
+    let said = ["verify", "promote"].map(|command| west.wait_for(&format!("highwater mirror {command} l 2>&1")));
+    assert_eq!(offset(&west, "stale", "whole"), Some(100));
+    assert!(said.iter().all(|text| text.contains(remark)), "{said:?}");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_schedule_that_follows_its_recovered_source_keeps_its_pause() {
     let (east, west) = (Site::start("links-pause-east", 3), Site::start("links-pause-west", 1));
     let send = |job: &str| {
@@ -275,6 +294,33 @@ fn schedules_deliver_at_one_site_after_each_switch() {
         assert_eq!(to.run(&format!("highwater consume jobs --from-beginning --max {}", number + 1)), expected);
         from.wait_for(&format!("highwater mirror reverse l --source {} --cut-tail", to.bootstrap()));
     }
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_and_a_recovery_warn_of_the_local_state_of_streams() {
+    let (east, west) = (Site::start("links-state-east", 3), Site::start("links-state-west", 1));
+    east.run("highwater topic create app-changelog --partitions 1; echo a | highwater produce app-changelog");
+    link(&west, &east);
+    west.wait_for("highwater consume app-changelog --from-beginning --until-end | grep a");
+    west.run("highwater mirror failover l --yes");
+    east.run("echo b | highwater produce app-changelog");
+    assert_refused(&reverse(&east, &west, &[]), "delete their state directories");
+    [2, 3].into_iter().for_each(|node| east.cluster.kill(node));
+    east.wait_for("highwater cluster recover --lost 2,3 2>&1 | grep state.dir");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_reversal_does_not_call_a_schedule_lost_that_it_only_copies_again() {
+    let (east, west) = (Site::start("links-again-east", 1), Site::start("links-again-west", 1));
+    east.run(&format!("{CREATE_SCHEDULE}; {PAUSE}=true"));
+    east.run("for job in one two; do echo $job | highwater produce later --delay 1d; done");
+    link(&west, &east);
+    west.wait_for("highwater mirror promote l");
+    east.run("highwater topic purge later --partition 0 --before-offset 1 --yes");
+    let said = reverse(&east, &west, &["--cut-tail"]).assert_ok("reverse").stdout();
+    assert!(said.contains("may still be pending") && !said.contains("never got"), "{said}");
 }
 
 #[test]
