@@ -75,10 +75,9 @@ impl MirroredGroups for CoordinatedGroups {
         })
     }
 
-    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool) -> BoxFuture<'a, Result<bool, String>> {
+    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool, resumed_ms: i64) -> BoxFuture<'a, Result<bool, String>> {
         Box::pin(async move {
-            // The source's doctor names the group, and only there can a consumer end that finding.
-            let marked = self.groups.get().ok_or(STARTING)?.inherit_lost_progress(group, is_share, true).await;
+            let marked = self.groups.get().ok_or(STARTING)?.inherit_lost_progress(group, is_share, resumed_ms).await;
             marked.map_err(|error| error.to_string())
         })
     }

@@ -69,6 +69,8 @@ pub(crate) struct GroupState {
     pub used_ms: i64,
     /// The group has had a member or a commit since it was loaded.
     pub is_resumed: bool,
+    /// The time at which the group went on in the cluster from which it has its mark of lost progress, or 0.
+    pub inherited_ms: i64,
     /// The deadline under which the timers hold this group.
     pub scheduled: Option<Millis>,
     /// The last deadline was checked too late.
@@ -99,6 +101,7 @@ impl GroupHandle {
             account: GroupAccount::new(totals),
             used_ms: clock::wall_ms(),
             is_resumed: false,
+            inherited_ms: 0,
             scheduled: None,
             is_late: false,
             sessions_restarted_at: None,

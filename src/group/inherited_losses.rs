@@ -9,22 +9,28 @@ use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 
-/// A mark that is inherited again is stored this often within the retention of offsets, so that it does not end.
+/// A later time for an inherited mark is stored this often within the retention of offsets.
 const RENEWALS_PER_RETENTION: i64 = 10;
 
 impl Coordinator {
+    /// Returns the time at which a marked group went on, or 0 if it has not. `None` if the group is not marked.
+    pub fn resumed_ms(&self, group: &str) -> Option<i64> {
+        let stored_ms = || self.runtime.image().history.lost_progress.get(group).copied().unwrap_or(0);
+        self.has_lost_progress(group).then(stored_ms)
+    }
+
     /// Marks a group, and creates it if need be. Returns false until the image has the mark, so the caller repeats the
-    /// call. With `has_resumed` the doctor does not name the group, and the mark ends as after a commit.
+    /// call. The mark keeps its `resumed_ms`, because two sites that copy each other's groups would renew it for ever.
     pub async fn inherit_lost_progress(
         &self,
         group: &str,
         is_share: bool,
-        has_resumed: bool,
+        resumed_ms: i64,
     ) -> Result<bool, GroupError> {
-        let (runtime, image, now_ms) = (&self.runtime, self.runtime.image(), clock::wall_ms());
-        let stored_ms = image.history.lost_progress.get(group).copied();
-        let due_ms = now_ms - runtime.settings.offsets_retention_ms / RENEWALS_PER_RETENTION;
-        let is_current = stored_ms.is_some_and(|ms| if ms == 0 { !has_resumed } else { ms > due_ms });
+        let (runtime, image) = (&self.runtime, self.runtime.image());
+        let due_ms = resumed_ms - runtime.settings.offsets_retention_ms / RENEWALS_PER_RETENTION;
+        let is_current = image.history.lost_progress.get(group).is_some_and(|ms| *ms == 0 || *ms > due_ms)
+            || (resumed_ms != 0 && !runtime.is_retained(resumed_ms));
         // The image never has the last two kinds of groups.
         if is_current || !image.allows(Feature::Forks) || group.is_empty() || group.starts_with(REDRIVE_GROUP_PREFIX) {
             return Ok(true);
@@ -45,7 +51,7 @@ impl Coordinator {
             if state.machine.member_count() > 0 {
                 return (true, Vec::new());
             }
-            (state.used_ms, state.is_resumed) = (now_ms, has_resumed);
+            (state.used_ms, state.is_resumed, state.inherited_ms) = (clock::wall_ms(), resumed_ms != 0, resumed_ms);
             // The mark needs its group in the image.
             let effects = match &mut state.machine {
                 Machine::Classic(classic) => classic.store_standalone(|| true),
@@ -53,9 +59,9 @@ impl Coordinator {
             };
             (false, effects)
         });
-        if !has_members && stored_ms != Some(0) {
+        if !has_members {
             partition.unstored_losses.lock().insert(group.to_string());
         }
-        Ok(has_members || stored_ms == Some(0))
+        Ok(has_members)
     }
 }

@@ -88,11 +88,16 @@ impl GroupRuntime {
             }
         }
         for (group, _) in marks.iter().filter(|(_, resumed_ms)| **resumed_ms == 0) {
-            let has_gone_on = |handle: Arc<GroupHandle>| handle.lock().is_resumed;
+            let resumed_ms = |handle: Arc<GroupHandle>| {
+                let state = handle.lock();
+                state
+                    .is_resumed
+                    .then(|| if state.inherited_ms == 0 { clock::wall_ms().max(1) } else { state.inherited_ms })
+            };
             if let Ok(partition) = self.partition_of(group)
-                && partition.group(group).ok().flatten().is_some_and(has_gone_on)
+                && let Some(resumed_ms) = partition.group(group).ok().flatten().and_then(resumed_ms)
             {
-                reports.push(report(&partition, group, clock::wall_ms().max(1)));
+                reports.push(report(&partition, group, resumed_ms));
             }
         }
         let mut bytes = 0;

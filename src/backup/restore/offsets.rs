@@ -115,7 +115,8 @@ async fn commit(
     let committed = match (groups.locate(&offsets.group).await, lost_progress) {
         (Ok(_), None) => groups.restore_offsets(offsets).await,
         (Ok(_), Some(LostProgress { is_share, has_resumed })) => {
-            let marked = groups.inherit_lost_progress(&offsets.group, is_share, has_resumed).await;
+            let resumed_ms = if has_resumed { clock::wall_ms() } else { 0 };
+            let marked = groups.inherit_lost_progress(&offsets.group, is_share, resumed_ms).await;
             marked.and_then(|is_stored| is_stored.then_some(()).ok_or(NotAvailable))
         }
         (Err(error), _) => Err(error),

@@ -61,7 +61,7 @@ pub trait MirroredGroups: Send + Sync + 'static {
     fn store(&self, copy: OffsetCopy) -> BoxFuture<'_, Result<bool, String>>;
 
     /// Lets a group begin at the oldest record where it has no offset. Returns false until that is stored.
-    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool) -> BoxFuture<'a, Result<bool, String>>;
+    fn mark_lost<'a>(&'a self, group: &'a str, is_share: bool, resumed_ms: i64) -> BoxFuture<'a, Result<bool, String>>;
 
     /// Lets the retention of old offsets begin again. `is_chosen` gets the name of a group and that of a topic.
     fn renew<'a>(&'a self, is_chosen: &'a (dyn Fn(&str, &str) -> bool + Sync)) -> BoxFuture<'a, Result<(), String>>;

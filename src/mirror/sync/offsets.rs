@@ -252,12 +252,15 @@ impl OffsetCopier {
 
 /// Marks the groups that have lost progress at the source. The last round before a promotion waits for the marks.
 async fn copy_marks(context: &SyncContext, groups: &[FetchedGroup], is_final: bool) -> Result<(), SyncError> {
-    let mut pending = Vec::from_iter(groups.iter().map(|group| &group.listed).filter(|it| it.has_lost_progress));
+    let mut pending = Vec::from_iter(groups.iter().map(|group| &group.listed).filter(|it| it.resumed_ms.is_some()));
     let deadline = clock::now() + MARKS_WAIT;
     loop {
         let (mut left, mut failure) = (Vec::new(), None);
         for group in pending {
-            match context.groups.mark_lost(&group.name, group.is_share).await {
+            // Every group counts as resumed here. Only a consumer at the source could end the doctor's finding.
+            let now_ms = clock::wall_ms();
+            let resumed_ms = group.resumed_ms.filter(|ms| (1..now_ms).contains(ms)).unwrap_or(now_ms);
+            match context.groups.mark_lost(&group.name, group.is_share, resumed_ms).await {
                 Ok(true) => {}
                 Ok(false) if clock::now() < deadline || !is_final => left.push(group),
                 Ok(false) => failure = Some((group, "the controller has not stored it yet".to_string())),

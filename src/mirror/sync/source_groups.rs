@@ -33,8 +33,8 @@ pub struct ListedGroup {
     pub is_share: bool,
     /// The source knows types of groups. Older ones have no configs of groups either.
     pub may_have_configs: bool,
-    /// At the source, the group begins at the oldest record where it has no offset.
-    pub has_lost_progress: bool,
+    /// Set if the group may have lost progress at the source: the time at which it went on there, or 0.
+    pub resumed_ms: Option<i64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -66,7 +66,8 @@ pub async fn list(source: &Source, broker: BrokerId) -> Result<Vec<ListedGroup>,
         has_members: !matches!(group.group_state.as_str(), "Empty" | "Dead"),
         is_share: group.group_type.eq_ignore_ascii_case("share"),
         may_have_configs: !group.group_type.is_empty(),
-        has_lost_progress: group.unknown_tagged_fields.contains_key(&LOST_PROGRESS_TAG),
+        resumed_ms: (group.unknown_tagged_fields.get(&LOST_PROGRESS_TAG))
+            .and_then(|bytes| Some(i64::from_be_bytes(bytes[..].try_into().ok()?))),
     });
     Ok(groups.collect())
 }

@@ -232,8 +232,10 @@ pub(crate) async fn list(
     let types = lower(&request.types_filter);
     let mut response = list_response(context.version, context.services.groups.list(), &states, &types);
     if request.unknown_tagged_fields.contains_key(&LOST_PROGRESS_TAG) {
-        for group in response.groups.iter_mut().filter(|it| context.services.groups.has_lost_progress(&it.group_id)) {
-            group.unknown_tagged_fields.insert(LOST_PROGRESS_TAG, Bytes::from_static(&[1]));
+        for group in &mut response.groups {
+            if let Some(resumed_ms) = context.services.groups.resumed_ms(&group.group_id) {
+                group.unknown_tagged_fields.insert(LOST_PROGRESS_TAG, Bytes::from_owner(resumed_ms.to_be_bytes()));
+            }
         }
     }
     response
