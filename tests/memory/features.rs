@@ -192,10 +192,16 @@ fn the_viewer_builds_no_tree_that_is_too_large_for_the_node() {
     assert!(produce(&mut Connection::open(&cluster.bootstrap()), "t", 0, &values).is_empty());
 
     let (client, all) = (Client::plain(&cluster.admin(1)), ListRecordsRequest { forward: true, ..newest("t") });
-    let records = client.list(ListRecordsRequest { decode: true, ..all.clone() }).unwrap().records;
+    // A listing has a time limit, which a busy machine may miss.
+    let whole = |request: ListRecordsRequest| {
+        wait_for("a listing examines all records", DEADLINE, || {
+            Some(client.list(request.clone()).unwrap()).filter(|page| page.scanned == 3)
+        })
+    };
+    let records = whole(ListRecordsRequest { decode: true, ..all.clone() }).records;
     let problems = records.into_iter().filter_map(|record| Some(record.decoded_value?.problem));
     assert_eq!(Vec::from_iter(problems.map(|problem| problem.contains("memory"))), [false, true]);
-    let problems = client.list(ListRecordsRequest { filter: "a = 1".into(), ..all }).unwrap().problems;
+    let problems = whole(ListRecordsRequest { filter: "a = 1".into(), ..all }).problems;
     assert!(problems.concat().contains("skipped offset 2"), "{problems:?}");
     let sent = SendRecordRequest { topic: "t".into(), value: Some(json), ..SendRecordRequest::default() };
     let refusal = client.send(SendRecordRequest { value_subject: "t-value".into(), ..sent }).unwrap_err();
