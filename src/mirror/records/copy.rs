@@ -137,7 +137,12 @@ impl PartitionCopy {
     /// Stops the copy until an operator resumes it.
     pub(super) fn fail(&self, context: &CopyContext, cursor: &mut Cursor, fault: Fault) {
         if cursor.finding.replace(LeaderReport::Fault(fault)).is_none() {
-            logging::error!(topic = &*self.topic, partition = self.id.partition, "a mirror partition stopped: {fault}");
+            let (topic, partition) = (&*self.topic, self.id.partition);
+            match fault {
+                // Each reversal with `--cut-tail` passes through this state.
+                Fault::UncopiedTail { .. } => logging::warn!(topic, partition, "a mirror partition stopped: {fault}"),
+                _ => logging::error!(topic, partition, "a mirror partition stopped: {fault}"),
+            }
         }
         (cursor.phase, cursor.shorter_since, cursor.last_source_epoch) = (Phase::Locating, None, None);
         self.note_error(&fault);
