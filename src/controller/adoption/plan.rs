@@ -112,8 +112,12 @@ fn unknown_links(image: &Image, contents: &Contents) -> Vec<String> {
         let names = Vec::from_iter(chosen.map(|topic| &topic.name));
         (!names.is_empty()).then(|| named("topic", &names))
     };
+    let advice = match contents.topics.iter().any(|topic| topic.is_mirror) {
+        true => format!("create {} again", named("mirror link", &links)),
+        false => format!("{} copied no topic any more, and will not come back", named("mirror link", &links)),
+    };
     let warnings = [
-        (!links.is_empty()).then(|| format!("create {} again", named("mirror link", &links))),
+        (!links.is_empty()).then_some(advice),
         mirrors(true).map(|topics| format!("the mirror {topics} will take writes, as after a failover")),
         mirrors(false).map(|topics| format!("the untiered mirror {topics} will be left to a new link")),
     ];
@@ -164,4 +168,21 @@ fn would_lose_records(topic: &SavedTopic, new: &ClusterConfigs) -> bool {
     let (retention, now_ms) = (new.retention(&topic.configs), clock::wall_ms());
     let mut summaries = topic.partitions.iter().filter_map(|partition| partition.tiered?.stored);
     summaries.any(|stored| retention.certainly_expired_bytes(stored, now_ms) > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_ids::TopicId;
+
+    #[test]
+    fn only_a_link_that_still_had_mirrors_is_to_be_created_again() {
+        let advice = [true, false].map(|is_mirror| {
+            let (id, configs) = (TopicId::default(), Default::default());
+            let topics = vec![SavedTopic { id, name: "orders".into(), configs, is_mirror, partitions: Vec::new() }];
+            let contents = Contents { topics, links: vec!["old".into()], ..Contents::default() };
+            unknown_links(&Image::default(), &contents).remove(0)
+        });
+        assert_eq!(advice.map(|advice| advice.starts_with("create")), [true, false]);
+    }
 }
