@@ -226,6 +226,22 @@ fn records_that_were_deferred_before_the_order_was_turned_on_keep_it() {
 }
 
 #[test]
+fn a_fetch_that_waits_while_the_order_is_turned_on_keeps_it() {
+    let cluster = start_cluster("order-waiting", 1, &[]);
+    let queue = Queue::create(&cluster, "jobs");
+    let [mut waits, mut other] = ["waits", "other"].map(|id| Member::join(&queue, id));
+    waits.assert_gets_nothing();
+    waits.connection.send(1, &waits.fetch_request(10, &[]).with_max_wait_ms(60_000));
+    other.assert_gets_nothing();
+    queue.configure("highwater.share.order=key");
+    let mut batch = BatchBuilder::new();
+    (0..2).for_each(|_| batch.append(0, Some(b"a"), None, &[]));
+    Connection::open(&cluster.bootstrap()).call(9, &produce_request("jobs", batch.build().unwrap()));
+    let taken = acquired(&waits.connection.receive::<kafka_protocol::messages::ShareFetchRequest>(1).unwrap());
+    assert_eq!(if taken.is_empty() { other.take(10) } else { taken }, [(0, 1)]);
+}
+
+#[test]
 fn a_new_leader_gives_locked_records_to_their_workers_and_counts_no_delivery() {
     let cluster = start_cluster("order-resume", 1, &[]);
     let queue = Queue::create(&cluster, "jobs");

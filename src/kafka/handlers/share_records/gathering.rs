@@ -79,7 +79,7 @@ impl Gathering<'_> {
         let (mut deadline, mut pauses, mut linger_end) = (began + self.max_wait, PAUSES, None);
         let mut entries: Vec<Entry> = partitions.into_iter().map(|id| Entry { id, fetch: None, error: None }).collect();
         // Another connection may close or replace the session during a wait. Nobody would work on the records then.
-        while opened_by.is_some() && shares.session_opened_by(key) == opened_by {
+        while opened_by.is_some() && shares.session_opened_by(key) == opened_by && self.has_current_rules() {
             let shortage = self.pass(&mut entries);
             let (bytes, now) = (self.fetch.bytes(), Instant::now());
             held.resize(bytes);
@@ -131,6 +131,12 @@ impl Gathering<'_> {
             gathered.extend(records.map(Ok).or(error.map(Err)).map(|outcome| (id, outcome)));
         }
         gathered
+    }
+
+    /// A pass gives its rules to the partitions. Outdated ones would turn a group's order or isolation off again.
+    fn has_current_rules(&self) -> bool {
+        let services = &self.context.services;
+        services.shares.rules(&services.quorum.image(), &self.key.group) == self.rules
     }
 
     /// Waits for records. Returns false if the fetch must end, because others wait for its memory.
