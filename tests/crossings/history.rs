@@ -296,6 +296,26 @@ fn the_readers_of_a_restored_topic_skip_nothing_in_a_mirror_or_after_a_restore()
 }
 
 #[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_mark_ends_although_two_sites_copy_it_from_each_other() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = format!("highwater.tier.url={}", bucket.path().display());
+    let settings = [&SETTINGS[..], &["offsets.retention.minutes=1", &url]].concat();
+    let east = Cluster::start("history-circle-east", 1, &settings);
+    let west = Cluster::start("history-circle-west", 1, &settings[..settings.len() - 1]);
+    run(&east, "highwater topic create east; highwater topic create jobs -p 1 -c remote.storage.enable=true");
+    run(&west, "highwater topic create west; highwater topic create jobs -p 1");
+    create_link(&west, &east.bootstrap(), "l", "east");
+    create_link(&east, &west.bootstrap(), "l", "west");
+    run(&east, "seq 5 | highwater produce jobs");
+    commit(&consumer(&east, "readers", "latest"), 5);
+    run(&east, "highwater tier sync; highwater topic delete jobs --yes; highwater cluster restore --topic jobs --yes");
+    for (what, offset) in [("both sites have the mark", Offset::Offset(0)), ("the mark ends", Offset::Invalid)] {
+        wait_for(what, DEADLINE, || [&east, &west].iter().all(|it| committed(it, "readers") == offset).then_some(()));
+    }
+}
+
+#[test]
 fn progress_that_is_damaged_on_all_replicas_is_no_fresh_start() {
     let cluster = Cluster::start("history-damage", 1, &SETTINGS);
     cluster.create_topic("jobs", 1, 1, &[]);
