@@ -24,6 +24,8 @@ pub struct Report {
     /// The work of the clients, such as acknowledged records.
     pub work: BTreeMap<String, u64>,
     pub branches: BTreeMap<String, u64>,
+    /// How often a check let something pass, by the reason.
+    pub excuses: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -48,6 +50,11 @@ pub fn count_left_out(kind: impl Display) {
 /// Adds to a figure of the report, such as "records acknowledged". The figures show that a run has checked something.
 pub fn count(work: &str, amount: usize) {
     REPORT.with_borrow_mut(|report| *report.work.entry(work.to_string()).or_default() += amount as u64);
+}
+
+/// Counts that a check lets something pass which would otherwise fail the run. `reason` is a short, fixed name.
+pub fn excuse(reason: &str) {
+    REPORT.with_borrow_mut(|report| *report.excuses.entry(reason.to_string()).or_default() += 1);
 }
 
 /// Ends the run as failed. `invariant` is a short, fixed name; a shrunk plan must fail with the same one.

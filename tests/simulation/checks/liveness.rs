@@ -42,7 +42,7 @@ pub async fn progress(run: &Run, broken: Option<i32>) {
                     format_args!("{}: none within {:?} {when}; {states}", late.name, late.deadline),
                 );
             };
-            report::count(limit, 1);
+            report::excuse(limit);
             excused.insert(late.name.clone());
         }
         if missing.is_empty() {

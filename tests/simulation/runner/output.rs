@@ -31,6 +31,7 @@ pub(super) fn report(plan: &Plan, report: &Report, has_told_story: bool) {
         println!("left out: {}", list(&report.left_out));
     }
     println!("checked: {}", list(&report.work));
+    println!("excused: {}", list(&report.excuses));
     println!("rare branches: {}", list(&report.branches));
     match &report.failure {
         None => println!("passed, after {:.1} simulated seconds", report.simulated_ms as f64 / 1_000.0),
@@ -63,6 +64,8 @@ pub(super) struct Totals {
     pub is_interrupted: bool,
     /// Its `branches` count the runs that reached each branch.
     sum: Report,
+    /// The runs that used each excuse.
+    excused_runs: BTreeMap<String, u64>,
 }
 
 impl Totals {
@@ -71,10 +74,12 @@ impl Totals {
         self.failed += usize::from(report.failure.is_some());
         self.sum.simulated_ms += report.simulated_ms;
         self.sum.cpu_ms += report.cpu_ms;
-        for (sum, counts) in [(&mut self.sum.faults, &report.faults), (&mut self.sum.work, &report.work)] {
+        let Report { faults, work, excuses, .. } = &mut self.sum;
+        for (sum, counts) in [(faults, &report.faults), (work, &report.work), (excuses, &report.excuses)] {
             counts.iter().for_each(|(name, count)| *sum.entry(name.clone()).or_default() += count);
         }
         report.branches.keys().for_each(|name| *self.sum.branches.entry(name.clone()).or_default() += 1);
+        report.excuses.keys().for_each(|name| *self.excused_runs.entry(name.clone()).or_default() += 1);
     }
 
     /// Returns the kinds of faults and the branches that the plan names, and that no run has played or reached.
@@ -90,13 +95,10 @@ impl Totals {
 
     /// Prints the sums over all runs.
     pub(super) fn print_counts(&self) {
-        let Report { faults, work, branches: reached, .. } = &self.sum;
-        println!(
-            "faults: {}\nchecked: {}\nruns that reached each rare branch: {}",
-            list(faults),
-            list(work),
-            list(reached)
-        );
+        let Report { faults, work, excuses, branches: reached, .. } = &self.sum;
+        println!("faults: {}\nchecked: {}", list(faults), list(work));
+        println!("excused: {}\nruns that used each excuse: {}", list(excuses), list(&self.excused_runs));
+        println!("runs that reached each rare branch: {}", list(reached));
         let missed =
             Vec::from_iter(branches::ALL.iter().map(|(name, _)| *name).filter(|name| !reached.contains_key(*name)));
         println!("branches that no run reached: {}", if missed.is_empty() { "none".into() } else { missed.join(", ") });
