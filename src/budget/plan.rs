@@ -9,6 +9,7 @@
 //! difference comes from the caches, then from the buffers, and last from the tables' free space.
 
 use super::share::{Share, ShareKind};
+use highwater_platform::simulated;
 
 /// The memory of a node without load: code in use, stacks, and everything of a fixed size.
 const PROGRAM_BYTES: usize = 32 << 20;
@@ -56,6 +57,10 @@ pub(crate) fn limits(node_limit: usize, used: &ByShare, measured: usize) -> BySh
     let (connections, headroom) = (Share::Connections as usize, budget / 100 * HEADROOM_PERCENT);
     let yielding = (claimed[connections] + free).saturating_sub(headroom).max(part(budget, Share::Connections) / 2);
     limits[connections] = limits[connections].min(yielding);
+    let divisor = simulated::limit("buffer divisor", 1) as usize;
+    for share in of_kind(ShareKind::Buffer).chain(of_kind(ShareKind::Cache)).chain([Share::Replication]) {
+        limits[share as usize] /= divisor;
+    }
     Share::ALL.map(|share| limits[share as usize].min(share.bytes_max()))
 }
 

@@ -1,6 +1,6 @@
 //! The seam at which the simulator in `tests/simulation` takes the place of the machine.
 //!
-//! Other crates use the four functions of this file and [`per_process!`](crate::per_process). Without the feature
+//! Other crates use the five functions of this file and [`per_process!`](crate::per_process). Without the feature
 //! `simulation` they are constants, so no code that depends on them is compiled in. The simulator implements the traits
 //! in `seam`, and replaces the clocks and the random numbers of the C library itself.
 
@@ -10,6 +10,8 @@ pub mod per_process;
 pub mod seam;
 #[cfg(feature = "simulation")]
 pub(crate) mod sockets;
+
+use std::any::Any;
 
 /// In a simulation, returns from the calling function with a result that the simulator gives.
 macro_rules! if_simulated {
@@ -40,6 +42,12 @@ pub fn reached(_branch: &'static str) {
 pub fn limit(_name: &'static str, usual: u64) -> u64 {
     if_simulated!(|simulator| simulator.limit(_name).unwrap_or(usual));
     usual
+}
+
+/// Shows the simulator a change of `subject`, so that it can check the rules at once. It knows both by their types.
+#[inline(always)]
+pub fn observe<Change: Any>(_subject: &dyn Any, _change: impl FnOnce() -> Change) {
+    if_simulated!(|simulator| simulator.observe(_subject, &_change()));
 }
 
 /// Marks a place where a job or a worker holds no lock. In a simulation, other threads run here for as long as the

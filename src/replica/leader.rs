@@ -11,6 +11,7 @@
 use self::backlog::Backlog;
 use self::high_watermark::lowest;
 use self::isr::{Peers, PendingProposal, Progress, ProposalOutcome, ProposalStage};
+use crate::view::{FollowerView, LeaderView};
 use highwater_ids::*;
 use highwater_metadata::command::IsrProposal;
 use highwater_metadata::image::topics::Partition as PartitionImage;
@@ -126,6 +127,22 @@ impl LeaderState {
 
     pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.epoch
+    }
+
+    pub(crate) fn view(&self) -> LeaderView {
+        let follower = |p: &Progress| FollowerView {
+            broker: p.broker,
+            broker_epoch: p.broker_epoch,
+            log_start: p.log_start,
+            end: p.end,
+        };
+        LeaderView {
+            partition_epoch: self.partition_epoch,
+            isr: self.isr.clone(),
+            min_isr: self.min_isr,
+            additions: self.additions().copied().collect(),
+            followers: self.others.iter().map(follower).collect(),
+        }
     }
 
     pub(crate) fn is_in_isr(&self, broker: BrokerId) -> bool {

@@ -29,7 +29,7 @@
 //! | `deletion` | deletes records on request, and waits for the replicas |
 //! | `replay` | reads a whole internal partition for its coordinator |
 //! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
-//! | `error`, `request`, `status`, `config`, `gauges`, `watcher` | types that many files use |
+//! | `error`, `request`, `status`, `config`, `gauges`, `watcher`, `view` | types that many files use |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -67,4 +67,5 @@ pub mod throttle;
 mod tiering;
 mod truncation;
 mod upkeep;
+pub mod view;
 pub mod watcher;

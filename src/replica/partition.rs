@@ -42,6 +42,7 @@ mod head;
 mod memory;
 pub(crate) mod mirror;
 mod nearby;
+mod observed;
 mod offsets;
 pub mod pacing;
 mod purge;
@@ -109,7 +110,7 @@ impl Partition {
         if TOPICS_IN_RESERVE.contains(&&*topic) {
             log.allow_reserve();
         }
-        Arc::new_cyclic(|me| Partition {
+        let partition = Arc::new_cyclic(|me| Partition {
             flusher_number: AtomicUsize::new(node.flusher.number_for(&log)),
             topic_counters: TopicCounters::of(id.topic, &topic),
             id,
@@ -125,7 +126,9 @@ impl Partition {
             watchers: Mutex::default(),
             #[cfg(test)]
             after_read: Mutex::default(),
-        })
+        });
+        partition.show_to_simulator(true);
+        partition
     }
 
     pub(super) fn replay_turns(&self) -> &tokio::sync::Semaphore {
@@ -151,6 +154,7 @@ impl Partition {
 
     /// Performs the actions that a change of the state requires. Must be called after the lock is released.
     fn perform(&self, actions: PendingActions) {
+        self.show_to_simulator(false);
         let changes = actions.changes();
         if let Some((before, now)) = actions.gauge_change {
             self.node.gauges.change(before, now);

@@ -2,6 +2,7 @@
 //! each batch are written anew, because the base offset and the leader epoch lie outside the CRC. Nothing is synced or
 //! done per record: a client's records were checked before the log was locked.
 
+use super::change::LogChange;
 use super::log::PartitionLog;
 use super::producers::{Producers, Staged};
 use super::writer::SegmentWriter;
@@ -245,6 +246,7 @@ impl PartitionLog {
         let length: u64 = headers.iter().map(|h| h.size() as u64).sum();
         assert_eq!(length, bytes.len() as u64, "the bytes are exactly the batches");
         let last = headers.last().map_or(self.log_end(), BatchHeader::last_offset);
+        let observed = simulated::is_running().then(|| bytes.clone());
         self.try_write(bytes, headers, now_ms).map_err(|error| {
             self.go_offline_unless_transient(&error);
             append_error(error)
@@ -263,6 +265,7 @@ impl PartitionLog {
             self.publish_view();
         }
         self.segments.grow(length, last + 1);
+        simulated::observe(self, || LogChange::Appended(observed.unwrap_or_default()));
         Ok(())
     }
 

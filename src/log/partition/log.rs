@@ -3,6 +3,7 @@
 //! This file has the state, the questions about it, and the way offline. Each part of the state guards its own
 //! invariants. An operation that changes several parts has a file of its own with an `impl PartitionLog`.
 
+use super::change::LogChange;
 use super::checkpoint::{Checkpoint, Content};
 use super::compaction::state::{CompactionFile, CompactionState};
 use super::discarded::DiscardedFiles;
@@ -29,8 +30,7 @@ use crate::error::AppendError;
 use crate::segment::{Segment, tail};
 use highwater_budget::{Lease, Share, pool};
 use highwater_ids::*;
-use highwater_platform::disk;
-use highwater_platform::threads;
+use highwater_platform::{disk, simulated, threads};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -146,6 +146,9 @@ impl PartitionLog {
         }
     }
 
+    pub fn id(&self) -> TopicPartition {
+        self.id
+    }
     pub fn log_start(&self) -> Offset {
         self.segments.start()
     }
@@ -320,6 +323,7 @@ impl PartitionLog {
         self.generation += 1;
         self.recovery_point.flush_wanted_to = Offset::ZERO;
         self.show_to_readers();
+        simulated::observe(self, || LogChange::Rewritten);
     }
 
     /// Makes all reads use this log's segments, also those under way.

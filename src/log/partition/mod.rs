@@ -47,6 +47,7 @@
 //! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
 //! | `scrub`, `patch` | finding flipped bits; planning their repair |
 //! | `self_repair` | repairs that need no other copy |
+//! | `change` | the changes that the simulator observes |
 
 mod checksum_line;
 mod discarded;
@@ -71,6 +72,7 @@ pub(super) mod view;
 mod whole_batches;
 
 pub mod append;
+pub mod change;
 pub(crate) mod close;
 pub mod compaction;
 pub mod flush;

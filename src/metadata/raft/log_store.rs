@@ -157,7 +157,9 @@ impl RaftLogStorage<RaftTypes> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let failed = |e| StorageError::from(StorageIoError::write_vote(AnyError::new(&e)));
-        self.write_meta("vote", VOTE, vote).await.map_err(failed)
+        self.write_meta("vote", VOTE, vote).await.map_err(failed)?;
+        simulated::observe(self, || *vote);
+        Ok(())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {

@@ -22,6 +22,7 @@
 
 mod appends;
 pub(crate) mod applied_times;
+pub mod change;
 pub(crate) mod client;
 pub mod contacts;
 pub mod election_state;

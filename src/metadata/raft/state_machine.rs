@@ -1,6 +1,7 @@
 //! Applies committed entries to the image and publishes it.
 
 use super::applied_times::AppliedTimes;
+use super::change::{self, ImageChange};
 use super::reserve::Reserve;
 use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd};
 use super::snapshot_body::SnapshotBody;
@@ -58,6 +59,7 @@ impl StateMachine {
             None => (None, Membership::default(), Image::default()),
         };
         if last_applied.is_some() {
+            simulated::observe(&image, || ImageChange::Loaded(last_applied));
             publisher.replace(image.clone());
         }
         let step_bytes = (pool(Share::Raft).capacity() / 8).min(STEP_BYTES_MAX) as u64;
@@ -74,17 +76,17 @@ impl StateMachine {
         let index = RaftIndex(entry.log_id.index);
         self.last_applied = Some(entry.log_id);
         let at_ms = self.times.applied(index);
-        let answer = match entry.payload {
+        let answer = match &entry.payload {
             EntryPayload::Normal(command) => {
                 let is_known = command.feature().is_none_or(|feature| Level::newest().has(feature));
                 assert!(is_known, "no command above a member's level is committed");
-                let applied = self.image.apply(index, &command);
+                let applied = self.image.apply(index, command);
                 events.extend(applied.events.into_iter().map(|event| IndexedEvent { index, at_ms, event }));
                 applied.answer
             }
             EntryPayload::Membership(membership) => {
                 self.image.index = index;
-                self.membership = Membership::new(Some(entry.log_id), membership);
+                self.membership = Membership::new(Some(entry.log_id), membership.clone());
                 Answer::Done
             }
             EntryPayload::Blank => {
@@ -93,6 +95,8 @@ impl StateMachine {
             }
         };
         self.publisher.hash_when_due(&self.image);
+        let voters = self.membership.membership().get_joint_config();
+        simulated::observe(&self.image, || ImageChange::Applied { entry, majority: change::majority(voters) });
         answer
     }
 }
@@ -191,6 +195,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         self.image = image;
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
+        simulated::observe(&self.image, || ImageChange::Loaded(self.last_applied));
         self.publisher.replace(self.image.clone());
         Ok(())
     }

@@ -3,6 +3,7 @@
 use crate::disk::system::FileSystem;
 use futures::future::BoxFuture;
 use object_store::ObjectStore;
+use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -70,6 +71,7 @@ pub trait Simulator: Sync {
     fn bug(&self) -> Option<&'static str>;
     fn limit(&self, name: &'static str) -> Option<u64>;
     fn reached(&self, branch: &'static str);
+    fn observe(&self, subject: &dyn Any, change: &dyn Any);
 }
 
 pub trait Listener: Send + Sync {

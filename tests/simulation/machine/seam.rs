@@ -114,6 +114,8 @@ impl Simulator for Variation {
     fn reached(&self, branch: &'static str) {
         count(branch);
     }
+
+    fn observe(&self, _: &dyn std::any::Any, _: &dyn std::any::Any) {}
 }
 
 fn count(branch: &'static str) {

@@ -6,12 +6,13 @@ use super::pass::{Compactable, Rewritten};
 use super::prepend::{Prefix, PrefixWriter, Target};
 use super::state::CompactionState;
 use super::swap::Swap;
+use crate::partition::change::LogChange;
 use crate::partition::checkpoint::Content;
 use crate::partition::log::PartitionLog;
 use crate::partition::writer::segment_bytes;
 use crate::segment::Segment;
 use highwater_ids::Offset;
-use highwater_platform::threads;
+use highwater_platform::{simulated, threads};
 use highwater_records::validate::ValidBatches;
 use highwater_wire::compaction::LeaderCompaction;
 use std::io;
@@ -64,6 +65,7 @@ impl PartitionLog {
         // Closing a removed file for the last time waits until the disk has freed its blocks.
         self.context.remover.close_later(Box::new((old, replaced)));
         is_swapped.store(true, Ordering::Release);
+        simulated::observe(self, || LogChange::Swapped);
         Ok(true)
     }
 
@@ -116,6 +118,7 @@ impl PartitionLog {
         self.epochs = epochs;
         self.publish_view();
         self.context.remover.close_later(Box::new((target.replaced, replaced)));
+        simulated::observe(self, || LogChange::Swapped);
 
         let (recovery_point, has_producers) = (self.checkpoint.recovery_point(), self.checkpoint.has_producers());
         let content = Content { recovery_point, log_start: target.new_start, has_producers };
