@@ -103,6 +103,7 @@ pub(super) struct LeadershipStart<'a> {
 impl LeaderState {
     pub(crate) fn begin(start: LeadershipStart<'_>, now: Instant) -> (LeaderState, Effects) {
         let LeadershipStart { id, me, image, min_isr, ends, high_watermark, lag_max } = start;
+        assert!(high_watermark <= ends.log, "a new leader has all records below its high watermark");
         let mut state = LeaderState {
             id,
             me,
@@ -193,12 +194,14 @@ impl LeaderState {
 
     /// `bytes` is the size of the appended records.
     pub(crate) fn on_append(&mut self, ends: Ends, bytes: usize, now: Instant) -> Effects {
+        assert!(ends.log >= self.ends.log, "an append does not shorten the leader's log");
         self.backlog.append(ends.log, bytes as u64, now);
         self.on_own_ends(ends)
     }
 
     /// Called when a mirror's log has been emptied and begins at `start`. No replica needs a record below it.
     pub(crate) fn skip_to(&mut self, start: Offset, now: Instant) {
+        assert!(start >= self.high_watermark, "a mirror skips only forward");
         self.ends = Ends { log: start, counted: start };
         self.high_watermark = start;
         self.backlog = Backlog::new(start, now);
@@ -212,6 +215,7 @@ impl LeaderState {
 
     /// Called after a flush, and after a change of the log's configuration.
     pub(crate) fn on_own_ends(&mut self, ends: Ends) -> Effects {
+        assert!(ends.counted <= ends.log, "only records in the log count for the high watermark");
         let counted_more = ends.counted != self.ends.counted;
         self.ends = ends;
         if counted_more { self.advance() } else { Effects::default() }
@@ -354,6 +358,7 @@ impl LeaderState {
                 maximal_isr().all(|broker| self.end_of(*broker) >= Some(held)),
                 "the whole maximal ISR has all records below the high watermark"
             );
+            assert!(held <= self.ends.counted, "the leader has stored all records below the high watermark");
             self.high_watermark = held;
             self.backlog.forget_below(held);
             effects.high_watermark = Some(held);

@@ -32,6 +32,7 @@ impl LeaderState {
         for follower in self.others.iter_mut().filter(|p| additions.contains(&p.broker)) {
             follower.start_grace_time(now);
         }
+        assert!(isr.len() + leaving.len() == self.isr.len() + additions.len(), "a proposal drops only slow followers");
         let proposal =
             IsrProposal { partition: self.id, leader_epoch: self.epoch, partition_epoch: self.partition_epoch, isr };
         if bugs::is(Bug::FenceWithoutEpoch) {

@@ -118,6 +118,8 @@ impl PartitionState {
         let appended = self.refusals.judge(records, outcome, hint, now)?;
         let log_start = visible_start(&self.tier, log, self.watermarks.high());
         if !appended.duplicate {
+            assert!(appended.base_offset >= self.watermarks.high(), "new records get no committed offset");
+            assert_eq!(appended.end_offset, log.log_end(), "new records end the log");
             let effects = leader.on_append(self.flushing.ends(log), records.bytes.len(), now);
             actions.data = true;
             actions.appended = (!matches!(origin, Origin::Marker)).then(|| AppendedRecords {

@@ -104,7 +104,9 @@ impl Partition {
         self.update(|state, actions| {
             let upper = upper(state);
             let Some(log) = state.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(0) };
+            let start = log.log_start();
             let freed = log.apply_retention(now_ms, upper)?;
+            assert!(log.log_start() <= start.max(upper), "retention removes no record that must stay");
             actions.flush = log.has_unsynced_segments();
             actions.tier = state.tiered().map_or(Ok(false), |(tier, copy)| tier.note_expired(copy, now_ms))?;
             // Damaged records may be among the removed ones.

@@ -176,6 +176,7 @@ impl Partition {
                     return Err(FollowError::BelowHighWatermark { to, high_watermark });
                 }
             };
+            assert!(to >= high_watermark || unclean || may_go_back, "only a fork takes committed records");
             // After a part of a long cut, the next fetch finds the same divergence.
             let to = if to < log.log_start() { to } else { log.next_cut_towards(to) };
             let lost = log.log_end() - to;

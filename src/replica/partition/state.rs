@@ -30,7 +30,7 @@ pub(crate) mod role;
 pub(crate) mod tier;
 pub(crate) mod watermarks;
 
-/// Invariant between the parts: replies wait in `watermarks` only while `role` leads.
+/// [`PartitionState::assert_consistent`] has the invariants between the parts.
 pub(crate) struct PartitionState {
     /// `None` only once the partition is stopped.
     pub log: Option<PartitionLog>,
@@ -66,6 +66,20 @@ impl PartitionState {
             compared_epochs: (LeaderEpoch::NONE, LeaderEpoch::NONE),
             refused: false,
             gauge_flags: GaugeFlags::default(),
+        }
+    }
+
+    /// Called after each change. A disk error may stop a change half way, so an offline log is left out.
+    pub(super) fn assert_consistent(&self) {
+        let (leader, high) = (self.role.leader(), self.watermarks.high());
+        assert!(leader.is_some() || !self.watermarks.has_waiting_replies(), "replies wait only at a leader");
+        let Some(log) = self.online_log() else { return };
+        let (start, end) = (log.log_start(), log.log_end());
+        assert!(start <= high && high <= end, "log start {start} ≤ high watermark {high} ≤ log end {end}");
+        assert!(log.durable_end() <= end, "nothing behind the log's end is durable");
+        if let Some(leader) = leader {
+            assert_eq!(leader.epoch(), self.role.epoch(), "a replica leads only in the newest epoch that it has seen");
+            assert!(self.role.is_in_sync(), "a leader is in the ISR");
         }
     }
 

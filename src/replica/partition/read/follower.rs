@@ -72,6 +72,7 @@ impl Partition {
             // the follower's progress.
             let log = state.hosted_log()?;
             let upper = state.integrity.read_end(log, offset, log.log_end())?;
+            assert!(upper <= log.log_end(), "a follower reads only records of this log");
             let reader = (offset < upper).then(|| {
                 let joined_bytes_max = (!follower.fills).then(|| log.config().segment_bytes as usize);
                 PartitionReader { source: Source::FollowerLog { log: log.reader(), joined_bytes_max }, upper, epoch }

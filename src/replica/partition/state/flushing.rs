@@ -189,6 +189,7 @@ impl Flushing {
     /// Ends the flush. Returns whether another was asked for, and the waiters of this one.
     #[must_use = "dropped once no lock is held"]
     pub(crate) fn end(&mut self) -> (bool, Vec<Waiter>) {
+        assert!(self.under_way, "only a flush that has begun ends");
         self.under_way = false;
         (std::mem::take(&mut self.again), std::mem::take(&mut self.served))
     }

@@ -38,6 +38,11 @@ impl Parked {
         receiver
     }
 
+    /// Returns the lowest offset for which a reply waits.
+    pub(super) fn first_required(&self) -> Option<Offset> {
+        self.waiting.front().map(|first| first.required)
+    }
+
     /// Notes the time for the replies whose records have just reached the leader's disk.
     pub(crate) fn note_synced(&mut self, durable_end: Offset) {
         let synced = self.waiting.partition_point(|w| w.required <= durable_end);

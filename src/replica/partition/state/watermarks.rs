@@ -40,6 +40,10 @@ impl Watermarks {
         (end > self.high).then(|| HighWatermarkWait(self.parked.park(end)))
     }
 
+    pub(super) fn has_waiting_replies(&self) -> bool {
+        self.parked.first_required().is_some()
+    }
+
     pub(crate) fn note_synced(&mut self, durable_end: Offset) {
         self.parked.note_synced(durable_end);
     }
@@ -50,6 +54,7 @@ impl Watermarks {
             assert!(high >= self.high, "the high watermark of a leader never falls");
             (self.high, actions.high_watermark) = (high, true);
             self.parked.release(high, &mut actions.released);
+            assert!(self.parked.first_required().is_none_or(|end| end > high), "no committed record's reply waits");
         }
         if effects.fail_parked {
             self.fail_parked(|| PartitionError::NotEnoughReplicasAfterAppend, actions);
