@@ -10,6 +10,7 @@ use highwater_config::streams::StreamsDefaults;
 use highwater_config::{consumer, coordinator, share, tier};
 use highwater_ids::BrokerId;
 use highwater_metadata::internal_topic::InternalTopic;
+use highwater_platform::simulated;
 use std::time::Duration;
 
 /// Bytes of the client's name that a new member id begins with.
@@ -135,6 +136,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn of(config: &BrokerConfigs, broker: BrokerId) -> Settings {
+        let minute_ms = simulated::limit("retention minute ms", 60_000).cast_signed();
         Settings {
             rules: Rules {
                 initial_delay_ms: config.get(coordinator::INITIAL_DELAY_MS),
@@ -161,7 +163,7 @@ impl Settings {
             metadata_units_max: config.get(coordinator::OFFSET_METADATA_MAX_BYTES),
             commit_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
             assignment_timeout: config.get(coordinator::OFFSETS_COMMIT_TIMEOUT),
-            offsets_retention_ms: config.get(coordinator::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+            offsets_retention_ms: config.get(coordinator::OFFSETS_RETENTION_MINUTES).saturating_mul(minute_ms),
             expiry_interval_ms: config.get(coordinator::OFFSETS_RETENTION_CHECK_INTERVAL_MS).into(),
             topic: InternalTopic::of_offsets(config),
         }
