@@ -52,6 +52,7 @@ pub const ALL: &[(&str, &str)] = &[
     // Replication.
     ("truncation", "truncated this log to where it agrees"),
     ("election from the ELR", ""),
+    ("unclean election", "UNCLEAN ELECTION"),
     ("ISR proposal refused", "the controller refused an ISR proposal"),
     ("replica begins at the log start", "starts again at the leader's log start"),
     ("damage found", "records on this disk are damaged"),
@@ -80,6 +81,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("replica left its broker", "removed the folder: the partition left this broker"),
     ("replica moved between directories", "the replica has moved to this log folder"),
     ("move between directories cancelled", "the move to another log folder was cancelled"),
+    ("move between directories failed", "because its move failed"),
     ("replica in two directories", "two log folders hold this replica"),
     ("balancer moves", "the balancer moves a partition"),
     ("balancer's change not committed", "a change of the balancer was not committed"),

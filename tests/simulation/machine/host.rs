@@ -25,6 +25,8 @@ struct State {
     wall_offset_ms: i64,
     /// The true time and the wall clock's lead in milliseconds, before and after each change of the clocks.
     leads: Vec<(Duration, i64)>,
+    /// Each former drift, with the true time at which it ended.
+    drifts: Vec<(Duration, i64)>,
 }
 
 thread_local! {
@@ -35,8 +37,8 @@ impl Host {
     pub fn add(name: &str) -> Host {
         let (name, since) = (name.to_string(), Duration::ZERO);
         HOSTS.with_borrow_mut(|hosts| {
-            let leads = Vec::new();
-            hosts.push(State { name, is_powered: true, shown: since, since, drift_ppm: 0, wall_offset_ms: 0, leads });
+            let (leads, drifts, shown) = (Vec::new(), Vec::new(), since);
+            hosts.push(State { name, is_powered: true, shown, since, drift_ppm: 0, wall_offset_ms: 0, leads, drifts });
             Host(hosts.len() - 1)
         })
     }
@@ -69,6 +71,7 @@ impl Host {
     /// Lets both clocks run faster or slower than true time, by parts in a million.
     pub fn set_drift(self, drift_ppm: i64) {
         assert!(drift_ppm > -MILLION, "a monotonic clock goes forward");
+        self.with(|state| state.drifts.push((queue::now(), state.drift_ppm)));
         self.change_clocks(|it| (it.shown, it.since, it.drift_ppm) = (it.elapsed(), queue::now(), drift_ppm));
     }
 
@@ -78,6 +81,23 @@ impl Host {
         self.with(|state| {
             let first = state.leads.partition_point(|(at, _)| *at < since).saturating_sub(1);
             state.leads[first..].iter().map(|(_, lead_ms)| *lead_ms).chain([state.lead_ms()]).collect()
+        })
+    }
+
+    /// Returns the latest time of day that the wall clock has shown since then.
+    pub fn latest_wall_ms(self, since: Duration) -> i64 {
+        self.with(|state| {
+            let points = state.leads.iter().copied().filter(|(at, _)| *at > since);
+            let points = points.chain([(queue::now(), state.lead_ms())]);
+            points.map(|(at, lead_ms)| FIRST_WALL_MS + at.as_millis() as i64 + lead_ms).fold(0, i64::max)
+        })
+    }
+
+    /// Returns how many times as fast as true time the clocks have run at most since then.
+    pub fn fastest_rate(self, since: Duration) -> f64 {
+        self.with(|state| {
+            let former = state.drifts.iter().rev().take_while(|(until, _)| *until >= since).map(|(_, ppm)| *ppm);
+            1.0 + former.fold(state.drift_ppm, i64::max) as f64 / MILLION as f64
         })
     }
 

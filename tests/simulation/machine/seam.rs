@@ -1,5 +1,6 @@
 //! Connects `platform` and the nodes' log to the simulated machine.
 
+use super::host::Host;
 use super::queue::{self, ProcessId};
 use super::{bucket, disk, socket, thread, trace};
 use futures::future::BoxFuture;
@@ -13,7 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tracing::field::{Field, Visit};
 use tracing::{Level, Metadata, Subscriber};
@@ -33,6 +34,8 @@ type Branches = &'static [(&'static str, &'static str)];
 
 thread_local! {
     static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+    /// The log lines of rare branches, each with its branch and its true time.
+    static LINES: RefCell<Vec<(&'static str, Duration, Host, String)>> = const { RefCell::new(Vec::new()) };
     static OLDER: RefCell<BTreeSet<ProcessId>> = const { RefCell::new(BTreeSet::new()) };
 }
 
@@ -53,6 +56,14 @@ pub fn play_older_release(process: ProcessId) {
 /// Returns how often the run has reached each rare branch.
 pub fn reached() -> BTreeMap<&'static str, u64> {
     REACHED.with_borrow(Clone::clone)
+}
+
+/// Returns the lines that nodes have logged for a rare branch since then, each with its host.
+pub fn lines_since(branch: &str, since: Duration) -> Vec<(Host, String)> {
+    LINES.with_borrow(|lines| {
+        let found = lines.iter().filter(|(name, at, ..)| *name == branch && *at >= since);
+        found.map(|(_, _, host, text)| (*host, text.clone())).collect()
+    })
 }
 
 impl Simulator for Variation {
@@ -139,10 +150,10 @@ impl<S: Subscriber> Layer<S> for Log {
         if !is_told(line) {
             return trace::show(text.0);
         }
-        self.0
-            .iter()
-            .filter(|(_, sign)| !sign.is_empty() && text.0.contains(sign))
-            .for_each(|(branch, _)| count(branch));
+        for (branch, _) in self.0.iter().filter(|(_, sign)| !sign.is_empty() && text.0.contains(sign)) {
+            count(branch);
+            LINES.with_borrow_mut(|lines| lines.push((branch, queue::now(), queue::running().host(), text.0.clone())));
+        }
         trace::tell(text.0);
     }
 }

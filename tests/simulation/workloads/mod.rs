@@ -2,6 +2,7 @@
 //! they saw. Each has its own topics, so any of them can run side by side.
 
 mod balancer;
+mod clocks;
 mod commands;
 mod delays;
 mod groups;
