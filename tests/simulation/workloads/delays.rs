@@ -1,11 +1,12 @@
 //! Producers write to a schedule topic, and a reader checks each record that arrives in its target.
 
+use super::clocks;
 use super::plain::read_of;
 use crate::clients::client::{Client, Failure};
 use crate::clients::configs::ResourceType;
 use crate::clients::producer::Producer;
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
-use crate::machine::host::{FIRST_WALL_MS, Host};
+use crate::machine::host::FIRST_WALL_MS;
 use crate::machine::{self, now_ms};
 use crate::report::{self, fail};
 use crate::run::{Needs, Phase, Run, while_moving};
@@ -196,21 +197,24 @@ impl Delays {
             () if early_ms > 0 => fail("delivered early", format_args!("{name} is {early_ms} ms early: {record:?}")),
             () => record.target_offset = Some(arrived.offset),
         }
+        if record.due_ms > clock::wall_ms() + ROUNDING_MS {
+            report::excuse("delivery on two clocks that were ahead");
+        }
         report::count("scheduled records delivered", 1);
     }
 
-    /// Returns the latest time of day on which two hosts can have agreed since then. One wrong clock excuses nothing.
+    /// Returns the latest time of day on which two brokers can have agreed since then. One wrong clock excuses nothing.
     fn latest_agreed_ms(&self, since: Duration) -> i64 {
-        let since = since.saturating_sub(READING_TRUE_AGE_MAX);
-        let mut leads_ms = Vec::from_iter(Host::all().filter_map(|host| host.leads_ms(since).into_iter().max()));
+        let (since, brokers) = (since.saturating_sub(READING_TRUE_AGE_MAX), clocks::of_brokers(&self.run.cluster));
+        let mut leads_ms = Vec::from_iter(brokers.iter().map(|host| clocks::lead_range_ms(&[*host], since).1.max(0)));
         leads_ms.sort_unstable();
-        let counted_on_ms = READING_AGE_MS * (1.0 - 1.0 / self.run.plan.fastest_clock_rate());
+        let counted_on_ms = READING_AGE_MS * (1.0 - 1.0 / clocks::fastest_rate(&brokers, since));
         FIRST_WALL_MS + i64::from(now_ms()) + leads_ms[leads_ms.len() - 2] + counted_on_ms as i64 + ROUNDING_MS
     }
 
     async fn wait_for_arrivals(&self, checker: &Client) {
         // A clock that has drifted stays behind.
-        let lag_ms = -Host::all().flat_map(|host| host.leads_ms(machine::now()).pop()).fold(0, i64::min);
+        let lag_ms = clocks::lead_range_ms(&clocks::of_brokers(&self.run.cluster), machine::now()).0.min(0);
         let deadline = PROGRESS_MAX + Duration::from_millis(DELAY_MAX_MS + lag_ms.unsigned_abs());
         while_moving(deadline, "no more scheduled records arrived", async || {
             let records = self.records.borrow();

@@ -5,9 +5,11 @@ use crate::cluster::Cluster;
 use crate::cluster::node::Node;
 use crate::machine::{self, disk};
 use chaos_checker::chance::Random;
+use highwater_metadata::levels::{Feature, Level};
+use highwater_proto::admin::upgrade_client::UpgradeClient;
 use highwater_proto::admin::{
     self as proto, DescribeClusterRequest, DescribeClusterResponse, DescribeTopicRequest, DescribeTopicResponse,
-    ListTopicsRequest, ListTopicsResponse, Partition, SetDrainingRequest, SetDrainingResponse,
+    DescribeUpgradeRequest, ListTopicsRequest, ListTopicsResponse, Partition, SetDrainingRequest, SetDrainingResponse,
 };
 use highwater_proto::rpc;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +25,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const NO_BROKER: i32 = 1_000;
 
 pub struct View {
+    /// The true time before the first call for this view.
+    pub began_at: Duration,
     pub cluster: DescribeClusterResponse,
     pub topics: BTreeMap<String, DescribeTopicResponse>,
 }
@@ -42,7 +46,7 @@ impl View {
     }
 
     async fn of_node(node: &Node, only: Option<&str>) -> Option<View> {
-        let (process, grpc) = (node.process(), &mut Grpc::new(node.admin(2 * READ_TIMEOUT)));
+        let (began_at, process, grpc) = (machine::now(), node.process(), &mut Grpc::new(node.admin(2 * READ_TIMEOUT)));
         // This command goes through Raft, changes nothing, and waits for no other broker. Once the node has applied it,
         // the node has all earlier changes.
         let barrier = SetDrainingRequest { broker: NO_BROKER, draining: false };
@@ -59,7 +63,7 @@ impl View {
         }
         let request = DescribeClusterRequest::default();
         let cluster = call_on(grpc, rpc::cluster::DESCRIBE.path, request, READ_TIMEOUT).await.ok()?;
-        (process == node.process()).then_some(View { cluster, topics })
+        (process == node.process()).then_some(View { began_at, cluster, topics })
     }
 
     pub fn brokers(&self) -> impl Iterator<Item = &proto::Node> {
@@ -99,6 +103,18 @@ impl View {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether the cluster has reached the feature level from which its image stores purges.
+pub async fn stores_purges(cluster: &Cluster) -> bool {
+    loop {
+        for node in cluster.nodes().into_iter().filter(|node| node.is_ready()) {
+            if let Ok(status) = UpgradeClient::new(node.admin(READ_TIMEOUT)).describe(DescribeUpgradeRequest {}).await {
+                return Level::of_field(status.get_ref().level).has(Feature::StoredPurges);
+            }
+        }
+        machine::sleep(RETRY_PAUSE).await;
     }
 }
 

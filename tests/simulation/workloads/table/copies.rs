@@ -1,20 +1,20 @@
 //! Judges the copies of the table at the end: those on the disks of the replicas, and that of a consumer.
 
+use super::leftovers::{self, Replica};
 use super::shared::{Shared, TOPIC};
 use crate::checks::replicas::{self, Log};
 use crate::clients::client::Client;
 use crate::clients::reader::{LATEST, Reader};
-use crate::plan::fault::Kind;
 use crate::{machine, report};
 use chaos_checker::checker::{self, Kind as Anomaly};
 use chaos_checker::history::Place;
-use chaos_checker::history::table::{Content, Row, TableCopy};
+use chaos_checker::history::table::{Row, TableCopy};
 use highwater_proto::admin::DescribeTopicRequest;
 use highwater_proto::admin::topics_client::TopicsClient;
 use highwater_records::batch;
 use highwater_records::control::{self, Outcome};
 use highwater_records::record::Records;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -29,9 +29,9 @@ type Complaint = (&'static str, String);
 
 /// Waits until each replica is in sync, right and compacted. Then it reads the topic. The writers must have ended.
 pub async fn judge(shared: &Shared, client: &Rc<Client>) {
-    let deadline = machine::now() + COMPACTED_MAX;
-    while let Err((invariant, evidence)) = check_replicas(shared).await {
-        if machine::now() > deadline {
+    let began = machine::now();
+    while let Err((invariant, evidence)) = check_replicas(shared, began).await {
+        if machine::now() > began + COMPACTED_MAX {
             report::fail(invariant, evidence);
         }
         machine::sleep(LOOK_INTERVAL).await;
@@ -49,26 +49,29 @@ pub async fn judge(shared: &Shared, client: &Rc<Client>) {
     report::count("writes of keys", shared.history.borrow().table.writes.len());
 }
 
-async fn check_replicas(shared: &Shared) -> Result<(), Complaint> {
+async fn check_replicas(shared: &Shared, began: Duration) -> Result<(), Complaint> {
     let (cluster, too_slow) = (&shared.run.cluster, |why: String| ("too slow", format!("{TOPIC}: {why}")));
     let request = DescribeTopicRequest { name: TOPIC.into(), local_only: false };
     let described = TopicsClient::new(cluster.brokers()[0].admin(CALL_TIMEOUT)).describe(request).await;
     let topic = described.map_err(|status| too_slow(status.to_string()))?.into_inner();
-    let mut copies = 0;
+    let (mut copies, mut excuses) = (0, Vec::new());
     for partition in &topic.partitions {
         let (number, isr, all) = (partition.partition, &partition.isr, &partition.replicas);
         if isr.len() < all.len() {
             return Err(too_slow(format!("partition {number} has the ISR {isr:?} of {all:?}")));
         }
+        let mut found = Vec::new();
         for id in all {
             let node = cluster.node(*id).ok_or_else(|| too_slow(format!("node {id} has left the cluster")))?;
             let (log, name) = (replicas::read(&node, &topic, number), format!("{TOPIC}-{number} of node {id}"));
             let rows = committed_rows(&log).map_err(|base| ("corrupt", format!("{name} is damaged at {base}")))?;
             check_rows(shared, format!("node {id}"), number, rows.clone())?;
-            check_compacted(shared, &log, &rows).map_err(|why| ("not compacted", format!("{name}: {why}")))?;
-            copies += 1;
+            found.push(Replica { name, host: node.host, log, rows });
         }
+        excuses.extend(leftovers::check(shared, &found, began).map_err(|why| ("not compacted", why))?);
+        copies += found.len();
     }
+    excuses.into_iter().for_each(report::excuse);
     report::count("compacted replicas checked", copies);
     Ok(())
 }
@@ -77,39 +80,9 @@ async fn check_replicas(shared: &Shared) -> Result<(), Complaint> {
 fn check_rows(shared: &Shared, holder: String, partition: i32, rows: Vec<(i64, Row)>) -> Result<(), Complaint> {
     let mut history = shared.history.borrow_mut();
     history.table.copies = vec![TableCopy { holder, place: partition as Place, rows, may_miss_deletions: false }];
-    // `check_compacted` knows exactly which records may be left.
+    // `leftovers` knows exactly which records may be left.
     let anomaly = checker::check(&history).anomalies.into_iter().find(|found| found.kind != Anomaly::NotCompacted);
     anomaly.map_or(Ok(()), |found| Err((found.kind.name(), found.evidence)))
-}
-
-/// Checks that a quiet log keeps one record of each key, and no tombstone or aborted record.
-///
-/// A clock that was ahead leaves horizons and timestamps that are minutes away. Tombstones may stay then, and the last
-/// segment need not be rolled.
-fn check_compacted(shared: &Shared, log: &Log, rows: &[(i64, Row)]) -> Result<(), String> {
-    let has_jumps = shared.run.plan.has_fault(Kind::ClockJump);
-    let (mut end, mut tail_bytes) = (i64::MAX, 0);
-    for (base, (_, bytes)) in log.iter().rev().filter(|_| has_jumps) {
-        tail_bytes += bytes.len();
-        if tail_bytes > shared.segment_bytes {
-            break;
-        }
-        end = *base;
-    }
-    let (mut keys, closed) = (BTreeSet::new(), &rows[..rows.partition_point(|(offset, _)| *offset < end)]);
-    for (offset, Row { key, content }) in closed {
-        if !keys.insert(key) {
-            return Err(format!("key {key} has a second record at offset {offset}"));
-        }
-        if *content == Content::Tombstone && !has_jumps {
-            return Err(format!("the tombstone at offset {offset} is still there"));
-        }
-    }
-    let batches = log.range(..end).map(|(_, (header, _))| header).filter(|header| !header.is_control());
-    match batches.map(|header| header.record_count as usize).sum::<usize>() - closed.len() {
-        0 => Ok(()),
-        count => Err(format!("{count} records that were not committed are still there")),
-    }
 }
 
 /// Returns the rows that the log's markers make visible, or the offset of a damaged batch.

@@ -3,9 +3,11 @@
 //! ```text
 //! writer: plain or in transactions ─→ the writes, with their offsets ─┬→ restorer: skips only replaced records
 //!                                                                     └→ copies: each replica's disk, and a consumer
+//!                                                                          └→ leftovers: is compaction complete?
 //! ```
 
 mod copies;
+mod leftovers;
 mod play;
 mod restorer;
 mod shared;

@@ -5,15 +5,18 @@ use super::shared::{Shared, TOPIC};
 use crate::clients::client::Client;
 use crate::clients::reader::Reader;
 use crate::machine::now_ms;
-use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::Needs;
+use crate::workloads::clocks;
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::history::Place;
 use chaos_checker::history::table::{Content, Fate, Row};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
+
+const ROUNDING_MS: i64 = 2;
 
 pub async fn restore(shared: Rc<Shared>, partition: i32) {
     let client = Client::new(&shared.run.cluster, format_args!("table-restorer-{partition}"));
@@ -57,9 +60,7 @@ fn check_read(shared: &Shared, place: Place, offset: i64, row: Row) {
 
 /// Checks that each committed record that a fetch has left out was replaced, or is a tombstone whose time is over.
 fn check_gaps(shared: &Shared, place: Place, offsets: Range<i64>, rows: &BTreeMap<i64, Row>) {
-    let (writes, plan) = (&shared.history.borrow().table.writes, &shared.run.plan);
-    // A batch stores its delete horizon as a time of the wall clock.
-    let are_clocks_right = !plan.has_fault(Kind::ClockJump) && !plan.has_fault(Kind::ClockDrift);
+    let (writes, retention_ms) = (&shared.history.borrow().table.writes, shared.delete_retention.as_millis() as i64);
     for ((_, offset), index) in shared.acknowledged.borrow().range((place, offsets.start)..(place, offsets.end)) {
         let write = writes[*index];
         if write.fate != Fate::Committed || rows.contains_key(offset) {
@@ -70,7 +71,9 @@ fn check_gaps(shared: &Shared, place: Place, offsets: Range<i64>, rows: &BTreeMa
         let mut later = writes[index + 1..].iter().filter(|later| (later.place, later.row.key) == (place, key));
         let invariant = match content {
             _ if later.any(|later| later.fate != Fate::Aborted) => continue,
-            Content::Tombstone if !are_clocks_right || shared.delete_retention.as_millis() <= u128::from(age_ms) => {
+            Content::Tombstone if retention_ms <= i64::from(age_ms) => continue,
+            Content::Tombstone if retention_ms <= i64::from(age_ms) + clock_error_ms(shared, write.sent_ms) => {
+                report::excuse("tombstone removed on a wrong clock");
                 continue;
             }
             Content::Tombstone => "tombstone gone early",
@@ -79,4 +82,12 @@ fn check_gaps(shared: &Shared, place: Place, offsets: Range<i64>, rows: &BTreeMa
         let evidence = format!("{content} for key {key}, which is its last write and {age_ms} ms old");
         report::fail(invariant, format_args!("a fetch of {TOPIC}-{place} passed over offset {offset}: {evidence}"));
     }
+}
+
+/// One reading of a wall clock sets a delete horizon, and another ends it. Returns by how much the errors of two
+/// readings since then can differ.
+fn clock_error_ms(shared: &Shared, since_ms: u32) -> i64 {
+    let brokers = clocks::of_brokers(&shared.run.cluster);
+    let (least_ms, most_ms) = clocks::lead_range_ms(&brokers, Duration::from_millis(since_ms.into()));
+    most_ms - least_ms + ROUNDING_MS
 }

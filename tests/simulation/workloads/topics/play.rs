@@ -9,7 +9,7 @@ use crate::machine;
 use crate::report;
 use crate::run::{Run, within};
 use crate::workloads::commands::sender::{Outcome, Sender};
-use crate::workloads::commands::view::View;
+use crate::workloads::commands::view::{View, stores_purges};
 use highwater_proto::admin::{
     AlterConfigsRequest, CreatePartitionsRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicResponse,
 };
@@ -38,8 +38,7 @@ pub async fn play(run: Rc<Run>) {
     let retention = Retention::create(&run).await;
     run.prepared().await;
     let (sender, traffic) = (Sender::new(&run, "topics"), Traffic::new(&run, TOPIC));
-    let (model, mut purges): (_, Purges) = Default::default();
-    purges.may_be_unstored = run.plan.workloads.iter().any(|name| name == "upgrade");
+    let (model, purges) = Default::default();
     let operator = Operator { run: run.clone(), sender, traffic, model, purges, topic: None };
     futures::join!(operator.play(), retention.play(&run));
 }
@@ -123,7 +122,8 @@ impl Operator {
 
     async fn purge(&mut self) {
         let Some(before) = self.topic.clone() else { return };
-        let purge = Purge::choose(&before, &mut self.traffic.ledger.borrow_mut(), &mut self.sender.chance);
+        let is_stored = stores_purges(&self.run.cluster).await;
+        let purge = Purge::choose(&before, is_stored, &mut self.traffic.ledger.borrow_mut(), &mut self.sender.chance);
         let outcome = self.sender.send(rpc::topics::PURGE, purge.request.clone()).await;
         self.look(Change::Use, &outcome).await;
         let same = self.topic.as_ref().filter(|topic| topic.id == before.id);
@@ -146,8 +146,9 @@ impl Operator {
         let Some(topic) = &self.topic else { return };
         for partition in &topic.partitions {
             let id = log_id(topic, partition.partition);
-            if self.purges.may_be_unstored {
-                self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), self.purges.reach(id));
+            if let Some(unstored) = self.purges.unstored.get(&partition.partition) {
+                let reach = self.purges.reach(id).min(*unstored);
+                self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), reach);
             }
             partition.offsets.into_iter().for_each(|offsets| self.purges.check_start(id, offsets.log_start));
         }

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 /// The records that purges may have removed.
 #[derive(Default)]
 pub struct Purges {
-    /// The cluster may run below feature level 6, where the image stores no purge.
-    pub may_be_unstored: bool,
+    /// The highest offset of the purges that were sent below feature level 6, by partition. The image stores none.
+    pub unstored: BTreeMap<i32, i64>,
     /// The highest log start that a purge has reported.
     reported: BTreeMap<LogId, i64>,
     /// The highest offset of the purges that may still come, by partition. They hit any topic of the name.
@@ -24,11 +24,15 @@ pub struct Purge {
     pub request: PurgeTopicRequest,
     /// The offset below which each partition's records must go.
     required: BTreeMap<i32, i64>,
+    /// Whether the cluster had feature level 6 before the purge.
+    is_stored: bool,
+    /// The leader epochs before the purge, and the elections from any ELR until then.
+    epochs: Vec<i32>,
     elr_elections: u64,
 }
 
 impl Purge {
-    pub fn choose(topic: &DescribeTopicResponse, ledger: &mut Ledger, chance: &mut Random) -> Purge {
+    pub fn choose(topic: &DescribeTopicResponse, is_stored: bool, ledger: &mut Ledger, chance: &mut Random) -> Purge {
         let partitions = topic.partitions.iter().map(|partition| partition.partition);
         let mut required = BTreeMap::from_iter(partitions.map(|at| (at, ledger.log(log_id(topic, at)).end())));
         let mut request = PurgeTopicRequest { name: topic.name.clone(), ..Default::default() };
@@ -38,7 +42,8 @@ impl Purge {
             (request.partitions, request.before_offset) = (vec![partition], Some(offset));
             required = BTreeMap::from([(partition, offset)]);
         }
-        Purge { request, required, elr_elections: elr_elections() }
+        let epochs = topic.partitions.iter().map(|partition| partition.leader_epoch).collect();
+        Purge { request, required, is_stored, epochs, elr_elections: elr_elections() }
     }
 }
 
@@ -56,6 +61,9 @@ impl Purges {
         for partition in 0..super::traffic::PARTITIONS_MAX {
             let is_named = request.partitions.is_empty() || request.partitions.contains(&partition);
             let is_unsure = results.clone().any(|result| result.partition == partition && result.log_start.is_none());
+            if is_named && !purge.is_stored {
+                self.unstored.entry(partition).and_modify(|known| *known = limit.max(*known)).or_insert(limit);
+            }
             if is_named && (outcome.open > 0 || is_unsure || topic.is_none()) {
                 self.open.entry(partition).and_modify(|open| *open = limit.max(*open)).or_insert(limit);
             }
@@ -69,13 +77,17 @@ impl Purges {
             let reported = self.reported.entry(id).or_default();
             *reported = start.min(limit).max(*reported);
             self.check_start(id, start);
-            // A replica in the ELR, which was away during the purge, may undo one that is not stored.
+            // A replica in the ELR, which was away during the purge, undoes one that the image does not store.
             let state = &topic.partitions[partition as usize];
-            if !self.may_be_unstored || (state.elr.is_empty() && purge.elr_elections == elr_elections()) {
-                let start = ledger.log(id).purged.map_or(0, |purged| purged.start).max(start.min(limit));
-                ledger.log(id).purged = Some(Purged { start, epoch: state.leader_epoch });
-                report::count("purges verified", 1);
+            let has_new_leader = purge.epochs.get(partition as usize) != Some(&state.leader_epoch);
+            let may_be_missed = !state.elr.is_empty() || (has_new_leader && purge.elr_elections != elr_elections());
+            if may_be_missed && !purge.is_stored {
+                report::excuse("purge below level 6 beside an ELR");
+                continue;
             }
+            let start = ledger.log(id).purged.map_or(0, |purged| purged.start).max(start.min(limit));
+            ledger.log(id).purged = Some(Purged { start, epoch: state.leader_epoch });
+            report::count("purges verified", 1);
         }
     }
 

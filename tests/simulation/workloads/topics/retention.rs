@@ -4,15 +4,16 @@ use super::ledger::{LogId, log_id};
 use super::traffic::Traffic;
 use crate::clients::client::Client;
 use crate::machine;
-use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::{Run, within};
+use crate::workloads::clocks;
 use crate::workloads::commands::view::View;
 use std::rc::Rc;
 use std::time::Duration;
 
 const TOPIC: &str = "topics-retention";
 const SEGMENT_BYTES: i64 = 1_024;
+const ROUNDING_MS: i64 = 2;
 const LOOK_INTERVAL: Duration = Duration::from_millis(1_500);
 /// The time for the last records to expire, on a clock that may have drifted.
 const EXPIRY_MAX: Duration = Duration::from_secs(90);
@@ -67,14 +68,22 @@ impl Retention {
         let removed = Vec::from_iter(ledger.log(id).records.range(..start).map(|(_, value)| value.sequence() as usize));
         let Some(&newest) = removed.iter().max() else { return };
         let bytes_left: usize = ledger.sends[newest + 1..].iter().map(|send| send.bytes).sum();
-        let age = machine::now() - ledger.sends[newest].at;
-        let are_clocks_wrong = run.plan.has_fault(Kind::ClockJump) || run.plan.has_fault(Kind::ClockDrift);
-        let is_too_old = self.ms >= 0 && (are_clocks_wrong || age.as_millis() as i64 >= self.ms - 1);
-        if !is_too_old && !(0..=bytes_left as i64).contains(&self.bytes) {
+        if (0..=bytes_left as i64).contains(&self.bytes) {
+            return;
+        }
+        let sent_at = ledger.sends[newest].at;
+        let (age, (_, lead_ms)) =
+            (machine::now() - sent_at, clocks::lead_range_ms(&clocks::of_brokers(&run.cluster), sent_at));
+        let is_too_old = |lead_ms: i64| self.ms >= 0 && age.as_millis() as i64 + lead_ms >= self.ms - ROUNDING_MS;
+        if is_too_old(0) {
+            return;
+        }
+        if !is_too_old(lead_ms) {
             let limits = format!("retention.bytes is {}, retention.ms is {}", self.bytes, self.ms);
             let evidence =
                 format!("{TOPIC} begins at {start}, behind a record of {age:?} ago, with {bytes_left} bytes");
             report::fail("retention removed too much", format_args!("{evidence}; {limits}"));
         }
+        report::excuse("retention on a clock that was ahead");
     }
 }
