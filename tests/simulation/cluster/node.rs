@@ -56,7 +56,7 @@ pub struct Node {
     pub runs_older: Cell<bool>,
     /// `Some` while the node has a directory that a recovery calls lost. It holds whether the node has ended for that.
     pub has_retired: Cell<Option<bool>>,
-    /// The node may start empty while no survivor of its cluster can call it.
+    /// Whether the node has been empty while no survivor of its cluster could call it.
     pub may_be_uncalled: Cell<bool>,
 }
 
@@ -181,7 +181,8 @@ impl Node {
                 continue;
             }
             if why.contains(SECOND_SIGN) && self.may_be_uncalled.get() {
-                report::count("nodes of second clusters stopped", 1);
+                // Empty nodes that nobody calls cannot know of their cluster. The manual says to wipe them again.
+                report::excuse("second cluster while no survivor ran");
                 self.disks.iter().for_each(|name| self.replace_disk(name));
                 machine::sleep(FAILURE_PAUSE).await;
                 continue;

@@ -20,5 +20,5 @@ pub async fn release(node: &Node) {
 async fn attempt(node: &Node) -> Result<(), Status> {
     let mut client = HoldClient::new(node.admin(CALL_TIMEOUT));
     let since_ms = client.describe(DescribeHoldRequest::default()).await?.into_inner().since_ms.unwrap_or_default();
-    client.release(ReleaseHoldRequest { since_ms, allow_unknown: true, topics: Vec::new() }).await.map(drop)
+    client.release(ReleaseHoldRequest { since_ms, allow_unknown: false, topics: Vec::new() }).await.map(drop)
 }

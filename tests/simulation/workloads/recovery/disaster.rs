@@ -17,6 +17,10 @@ use std::time::Duration;
 
 const RETIRING_MAX: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+/// A survivor that runs from one look to the next has had the time to start, and to call the blank nodes.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// A blank node remembers a call for five seconds, so a shorter silence lets it form no cluster.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub struct Disaster {
     cluster_id: String,
@@ -43,6 +47,7 @@ impl Disaster {
         let others =
             Vec::from_iter(nodes.iter().map(|node| node.id).filter(|id| !voters.contains(id) && chance.one_in(3)));
         lost.extend(others.into_iter().take(nodes.len() - 1 - lost.len()));
+        nodes.iter().for_each(|node| node.may_be_uncalled.set(false));
         let lost = nodes.extract_if(.., |node| lost.contains(&node.id)).collect();
         Disaster {
             cluster_id,
@@ -92,12 +97,7 @@ impl Disaster {
         let are_all = chance.one_in(2);
         let blank = Vec::from_iter(self.lost.iter().filter(|_| are_all || chance.one_in(2)));
         blank.iter().for_each(|node| self.wipe(node));
-        blank.iter().for_each(|node| node.may_be_uncalled.set(false));
         machine::sleep(Duration::from_secs(4)).await;
-        blank.iter().for_each(|node| node.may_be_uncalled.set(true));
-        if let Some(node) = blank.iter().find(|node| self.is_foreign(node)) {
-            fail("second cluster", format_args!("{} is ready in a cluster of its own", node.host));
-        }
     }
 
     /// Hits the survivors while they recover, often just after one of the renames that commit its steps.
@@ -159,20 +159,27 @@ impl Disaster {
         });
         futures::future::join_all(retirements).await;
         self.lost.iter().filter(|node| node.has_retired.get().is_some()).for_each(|node| self.wipe(node));
-        // Blank nodes may have formed a cluster before a survivor has reached them. It stops by itself, unless a clock
-        // that was set back makes it seem the older one. An id begins with the time of its cluster's formation.
-        machine::sleep(Duration::from_secs(3)).await;
-        let seems_older = |node: &Node| {
-            let identity = node.identity();
-            let id = identity.split_once("\"cluster_id\"").and_then(|(_, rest)| rest.split('"').nth(1));
-            id.is_some_and(|id| id < self.cluster_id.as_str())
-        };
-        if self.lost.iter().any(|node| seems_older(node)) {
-            report::count("second clusters wiped", 1);
-            self.lost
-                .iter()
-                .filter(|node| !node.identity().contains(&self.cluster_id))
-                .for_each(|node| self.wipe(node));
+    }
+
+    /// Fails the run if a blank node serves in a cluster of its own, although a survivor could call it. Never returns.
+    pub async fn watch_blank_nodes(self: Rc<Self>) {
+        let running = |node: &Rc<Node>| node.process().filter(|process| !process.is_paused());
+        let (mut before, mut called_at) = (Vec::new(), machine::now());
+        loop {
+            let now = Vec::from_iter(self.survivors.iter().filter_map(running));
+            if now.iter().any(|process| before.contains(process)) {
+                called_at = machine::now();
+            }
+            before = now;
+            for node in self.lost.iter().filter(|node| node.has_retired.get().is_none()) {
+                if machine::now() > called_at + SILENCE_MAX {
+                    node.may_be_uncalled.set(true);
+                }
+                if !node.may_be_uncalled.get() && self.is_foreign(node) {
+                    fail("second cluster", format_args!("{} is ready in a cluster of its own", node.host));
+                }
+            }
+            machine::sleep(WATCH_INTERVAL).await;
         }
     }
 
@@ -192,7 +199,7 @@ impl Disaster {
         node.die(Death::Kill);
         node.disks.iter().for_each(|name| node.replace_disk(name));
         node.has_retired.set(None);
-        node.may_be_uncalled.set(true);
+        node.may_be_uncalled.set(false);
         self.down.borrow_mut().remove(&node.id);
     }
 

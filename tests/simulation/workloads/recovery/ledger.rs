@@ -11,6 +11,7 @@ use highwater_proto::admin::{PartitionVerdict, RecordsVerdict};
 use kafka_protocol::error::ResponseError;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,6 +26,20 @@ pub struct Ledger {
     producer: RefCell<Option<(Producer, Option<SentBatch>)>>,
     sent: Cell<u64>,
     acked: RefCell<Vec<Ack>>,
+    /// The first value of the present producer.
+    first_value: Cell<u64>,
+    /// The acknowledged values of each producer whose sequence a leader has refused.
+    refused: RefCell<Vec<Range<u64>>>,
+    /// The acknowledged values that recoveries have lost.
+    lost: RefCell<BTreeSet<u64>>,
+}
+
+/// The last contact that a recovery names. It is a time of the controller's clock.
+#[derive(Clone, Copy, Debug)]
+pub struct Contact {
+    pub at_ms: i64,
+    /// The most by which the clock of a voter has drifted ahead.
+    pub lead_ms: i64,
 }
 
 /// A value, and the batch that holds it.
@@ -39,7 +54,8 @@ struct Ack {
 
 impl Ledger {
     pub fn new(client: Rc<Client>, topic: &'static str, partition: i32) -> Ledger {
-        Ledger { client, topic, partition, producer: RefCell::default(), sent: Cell::new(0), acked: RefCell::default() }
+        let (producer, sent, acked, first_value, refused, lost) = Default::default();
+        Ledger { client, topic, partition, producer, sent, acked, first_value, refused, lost }
     }
 
     pub fn acked_end(&self) -> i64 {
@@ -62,7 +78,12 @@ impl Ledger {
                 let value = self.sent.replace(self.sent.get() + 1);
                 (value, producer.batch(&[(None, Some(value.to_string().into_bytes()))]))
             });
-            match producer.attempt(std::slice::from_ref(&batch)).await[0] {
+            let leader = self.client.leader(self.topic, self.partition).await;
+            let outcome = match leader {
+                Ok(_) => producer.attempt(std::slice::from_ref(&batch)).await[0],
+                Err(failure) => Err(failure),
+            };
+            match outcome {
                 Ok(offset) => {
                     self.acked.borrow_mut().extend((offset >= 0).then_some(Ack {
                         value,
@@ -72,9 +93,15 @@ impl Ledger {
                     self.producer.replace(Some((producer, None)));
                     self.client.pause(0, 150).await;
                 }
-                // The producer's earlier records are lost, so it starts again.
+                // The leader lacks the producer's earlier records, so the producer starts again.
                 Err(Failure::Refused(ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId)) => {
-                    report::count("producers that lost their sequence", 1);
+                    let values = self.first_value.replace(value + 1)..value;
+                    let node = leader.ok().and_then(|leader| self.client.cluster.node(leader.broker));
+                    // The side that was called lost does not know of the records that the survivors have taken.
+                    match node.is_some_and(|node| node.has_retired.get().is_some()) {
+                        true => report::excuse("sequence refused by a node that was called lost"),
+                        false => self.refused.borrow_mut().push(values),
+                    }
                 }
                 Err(failure) => {
                     self.producer.replace(Some((producer, Some((value, batch)))));
@@ -85,32 +112,39 @@ impl Ledger {
     }
 
     /// Checks that the partition has all that `verdict` promises, and forgets the records that it excuses.
-    pub async fn judge(&self, verdict: &PartitionVerdict, last_contact_ms: i64) {
-        let is_promised = |ack: &Ack| match verdict.verdict() {
+    pub async fn judge(&self, verdict: &PartitionVerdict, contact: Contact) {
+        let is_promised = |ack: &Ack, lead_ms: i64| match verdict.verdict() {
             RecordsVerdict::Complete => true,
-            RecordsVerdict::CompleteUntilLastContact => ack.at_ms < last_contact_ms,
+            RecordsVerdict::CompleteUntilLastContact => ack.at_ms + lead_ms < contact.at_ms,
             _ => ack.offset < verdict.missing_from(),
         };
         let log = if verdict.leader.is_some() { self.read(verdict.end).await } else { BTreeMap::new() };
         let (kept, lost): (Vec<Ack>, Vec<Ack>) =
             self.acked.take().into_iter().partition(|ack| log.get(&ack.offset) == Some(&ack.value));
-        if let Some(ack) = lost.iter().find(|ack| is_promised(ack)) {
-            let (topic, contact) = (self.topic, last_contact_ms);
-            fail(
-                "false verdict",
-                format_args!("{topic} lacks {ack:?}, despite {verdict:?} and a last contact at {contact}"),
-            );
+        if let Some(ack) = lost.iter().find(|ack| is_promised(ack, contact.lead_ms)) {
+            fail("false verdict", format_args!("{} lacks {ack:?}, despite {verdict:?} and {contact:?}", self.topic));
         }
+        if lost.iter().any(|ack| is_promised(ack, 0)) {
+            report::excuse("last contact on a clock that was ahead");
+        }
+        self.lost.borrow_mut().extend(lost.iter().map(|ack| ack.value));
         report::count(&format!("verdicts {:?}", verdict.verdict()), 1);
         report::count("acknowledged records lost as announced", lost.len());
         self.acked.replace(kept);
     }
 
-    /// Checks that no record has got lost since the last verdict.
+    /// Checks that no record has got lost since the last verdict, and that only a loss has ended a producer.
     pub async fn check_all(&self) {
         let log = self.read(self.acked_end()).await;
         if let Some(ack) = self.acked.borrow().iter().find(|ack| log.get(&ack.offset) != Some(&ack.value)) {
             fail("lost", format_args!("{}-{} lacks {ack:?} after the recovery", self.topic, self.partition));
+        }
+        for values in self.refused.take() {
+            if self.lost.borrow().range(values.clone()).next().is_none() {
+                let name = &self.client.name;
+                fail("fatal error", format_args!("{name} lost its sequence, but none of its values {values:?}"));
+            }
+            report::excuse("sequence refused after its records were lost");
         }
         report::count("records acknowledged", self.acked.borrow().len());
     }

@@ -9,6 +9,7 @@ use highwater_proto::admin::topics_client::TopicsClient;
 use highwater_proto::admin::{
     DescribeLastRecoveryRequest, ElectLeadersRequest, RecordsVerdict, RecoverRequest, RecoveryReport, RecoveryState,
 };
+use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -21,11 +22,20 @@ async fn call(node: &Node, lost: &[i32], token: &str) -> Result<RecoveryReport, 
     Ok(RecoveryClient::new(node.admin(CALL_TIMEOUT)).recover(request).await?.into_inner())
 }
 
-/// Fails the run unless the node refuses this command.
+/// Fails the run unless the node refuses this command. A call that gets no response is no refusal.
 pub async fn expect_refusal(node: &Node, lost: &[i32], token: &str) {
-    if let Ok(report) = call(node, lost, token).await {
-        fail("recovery not refused", format_args!("{} has {:?} for {lost:?} and {token:?}", node.host, report.state()));
-    }
+    let command = format!("{lost:?} and {token:?}");
+    within(RECOVERY_MAX, format_args!("{} did not refuse {command}", node.host), async || {
+        match call(node, lost, token).await {
+            Ok(report) => {
+                fail("recovery not refused", format_args!("{} has {:?} for {command}", node.host, report.state()))
+            }
+            Err(status) if status.source().is_some() => Err(status.to_string()),
+            Err(status) if status.code() == Code::Internal => fail("internal error", status.message()),
+            Err(_) => Ok(()),
+        }
+    })
+    .await;
     report::count("recoveries refused", 1);
 }
 

@@ -1,7 +1,7 @@
 //! The course of the workload: one or two disasters, each under load and with its checks.
 
 use super::disaster::Disaster;
-use super::ledger::Ledger;
+use super::ledger::{Contact, Ledger};
 use super::operator;
 use crate::checks;
 use crate::clients::client::{Client, CoordinatorKind};
@@ -11,7 +11,7 @@ use crate::machine;
 use crate::plan::fault::Kind;
 use crate::report::{self, fail};
 use crate::run::{Run, within};
-use crate::workloads::hold;
+use crate::workloads::{clocks, hold};
 use chaos_checker::chance::Random;
 use futures::future::join_all;
 use highwater_proto::admin::{PartitionVerdict, RecoveryReport};
@@ -61,6 +61,8 @@ impl Story {
         let (cluster_id, voters) = within(STEP_MAX, "the voters did not settle", async || self.voters().await).await;
         // A checkpoint in the bucket would show that the other side runs, and the command would refuse.
         let disaster = Disaster::choose(cluster, cluster_id, &voters, !run.plan.has_workload("tier"), chance);
+        let disaster = Rc::new(disaster);
+        let watch = tokio::task::spawn_local(disaster.clone().watch_blank_nodes());
         let (survivors, lost) = (&disaster.survivors, disaster.lost_ids());
         operator::expect_refusal(&survivors[0], &lost, "").await;
         let open = self.transact(b"open").await;
@@ -91,10 +93,10 @@ impl Story {
         );
         drop(open);
         report::count("recoveries", 1);
-        // The last contact is on the controller's clock, which may have drifted from the writers'.
-        let drift_ms = if run.plan.has_fault(Kind::ClockDrift) { 20_000 } else { 0 };
-        let last_contact_ms = report.last_contact_ms.map_or(0, |at_ms| at_ms - drift_ms);
-        join_all(self.ledgers.iter().map(|ledger| ledger.judge(verdict(&report, ledger), last_contact_ms))).await;
+        let hosts = Vec::from_iter(voters.iter().filter_map(|id| cluster.node(*id)).map(|node| node.host));
+        let lead_ms = clocks::lead_range_ms(&hosts, machine::now()).1.max(0);
+        let contact = Contact { at_ms: report.last_contact_ms.unwrap_or(0), lead_ms };
+        join_all(self.ledgers.iter().map(|ledger| ledger.judge(verdict(&report, ledger), contact))).await;
 
         disaster.bring_back(chance).await;
         checks::ready(cluster).await;
@@ -118,6 +120,7 @@ impl Story {
         .await;
         checks::agreement(cluster, run.plan.has_fault(Kind::Flip)).await;
         join_all(self.ledgers.iter().map(Ledger::check_all)).await;
+        watch.abort();
         report.token
     }
 
@@ -136,10 +139,14 @@ impl Story {
     async fn commit_offsets(&self, has_struck: &Cell<bool>) {
         let ledger = &self.ledgers[0];
         while !has_struck.get() {
-            if let Ok(coordinator) = self.client.find_coordinator(CoordinatorKind::Group, GROUP).await {
-                let _ = self.client.commit_offset(coordinator, GROUP, ledger.topic, ledger.acked_end()).await;
+            let commit = async {
+                let coordinator = self.client.find_coordinator(CoordinatorKind::Group, GROUP).await?;
+                self.client.commit_offset(coordinator, GROUP, ledger.topic, ledger.acked_end()).await
+            };
+            match commit.await {
+                Ok(()) => self.client.pause(50, 300).await,
+                Err(failure) => self.client.retry_after(failure, "OffsetCommit").await,
             }
-            self.client.pause(50, 300).await;
         }
     }
 
