@@ -1,10 +1,11 @@
 //! The balancer evens out topics that lie on three brokers, and fills a broker that joins in the middle of the faults.
 
+use super::clocks;
 use super::commands::sender::{FULL_RATE, Sender};
 use super::commands::view::{View, is_moving, target};
 use super::plain::{IDEMPOTENT, Traffic};
 use crate::clients::client::Client;
-use crate::machine::{self, trace};
+use crate::machine::{self, seam, trace};
 use crate::plan::shape::{Configs, Roles};
 use crate::report;
 use crate::run::{Phase, Run, within};
@@ -22,6 +23,7 @@ const IDLE: &str = "balancer-idle";
 const PINNED: &str = "balancer-pinned";
 const TOLERANCE_PERCENT: usize = 5;
 const LOOK_INTERVAL_MS: u64 = 1_500;
+const AWAITED_HOLD_MS: i64 = 10_000;
 const REST_MAX: Duration = Duration::from_secs(200);
 /// The longest time between two plans, and a little more, at the full pace.
 const PLAN_INTERVAL: Duration = Duration::from_secs(35);
@@ -61,7 +63,21 @@ pub async fn play(run: Rc<Run>) {
     futures::join!(producer, reader);
     sender.set_throttle(FULL_RATE).await;
     within(REST_MAX, "the balancer did not come to rest", async || rest(&run, &mut sender, &mut view).await).await;
+    check_logged_moves();
     traffic.read_back_and_judge(&checker).await;
+}
+
+/// Checks each move that the balancer has logged. Beside an operator, no view tells who has made a move.
+fn check_logged_moves() {
+    for (host, line) in seam::lines_since("balancer moves", Duration::ZERO) {
+        let count = |field| Some(line.split_once(field)?.1.split(']').next()?.split(',').count());
+        if line.contains(&format!("topic={PINNED} "))
+            || count(" from=[").is_none()
+            || count(" from=[") != count(" to=[")
+        {
+            report::fail("bad move of the balancer", format_args!("{host} has logged {line}"));
+        }
+    }
 }
 
 /// Puts the busy and the idle topic on the first three brokers, with one preferred leader.
@@ -107,7 +123,10 @@ async fn rest(run: &Run, sender: &mut Sender, view: &mut View) -> Result<(), Str
     let reports = sender.send(rpc::balance::DESCRIBE, DescribeBalanceRequest::default()).await.responses;
     let state = reports.first().map(|report| report.state.clone()).unwrap_or_default();
     // A hold that began on a clock that was ahead lasts for minutes. `apply` does not wait for it.
-    if state.contains("held after") {
+    let hosts = Vec::from_iter(run.cluster.nodes().iter().map(|node| node.host));
+    let shown_ms = clocks::latest_shown_ms(&hosts, Duration::ZERO);
+    if state.contains("held after") && hosts.iter().any(|host| shown_ms > clocks::wall_ms(*host) + AWAITED_HOLD_MS) {
+        report::excuse("hold of the balancer from a clock that was ahead");
         sender.send(rpc::balance::APPLY, ApplyBalanceRequest {}).await;
     }
     look(run, sender, view).await;

@@ -2,15 +2,16 @@
 //!
 //! The client runs on the director's host, because no node can notice a cut between itself and a client.
 
+use super::clocks;
 use crate::clients::client::{Client, Failure};
 use crate::clients::producer::Producer;
 use crate::cluster::node::Node;
-use crate::machine;
+use crate::machine::{self, seam};
 use crate::report;
 use crate::run::{Needs, Run, within};
 use futures::future::join_all;
 use highwater_proto::admin::doctor_client::DoctorClient;
-use highwater_proto::admin::{FindProblemsRequest, FindProblemsResponse, Severity, Verdict};
+use highwater_proto::admin::{FindProblemsRequest, FindProblemsResponse, Finding, Severity, Verdict};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,9 +24,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const WRONG_MAX: Duration = Duration::from_secs(25);
 /// The time after a healing within which the verdict says that clients work.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
-/// The checks that may still warn in a healed cluster: of its past, of its shape, and of other workloads.
-const LASTING_WARNINGS: [&str; 9] =
-    ["balance", "clocks", "crashes", "elections", "groups", "links", "open-files", "racks", "tiered-storage"];
+/// The difference between clocks at which the doctor warns, less its error of measurement.
+const CLOCK_WARNING_MS: i64 = 990;
+/// The limit on open files below which the doctor warns.
+const OPEN_FILES_MIN: u64 = 16_144;
 
 /// For each partition whose writes fail, the time of the first failure and the last reason.
 type Failing = RefCell<BTreeMap<i32, (Duration, Failure)>>;
@@ -57,7 +59,10 @@ async fn write(run: &Run, client: &Rc<Client>, partition: i32, failing: &Failing
         let batch = producer.batch(&[(None, Some(b"probe".to_vec()))]);
         match producer.attempt(&[batch]).await[0] {
             Ok(_) => drop(failing.borrow_mut().remove(&partition)),
-            Err(failure) => failing.borrow_mut().entry(partition).or_insert((machine::now(), failure)).1 = failure,
+            Err(failure) => {
+                failing.borrow_mut().entry(partition).or_insert((machine::now(), failure)).1 = failure;
+                client.retry_after(failure, "Produce").await;
+            }
         }
         client.pause(200, 1_000).await;
     }
@@ -130,14 +135,27 @@ async fn ask(node: &Node) -> Option<FindProblemsResponse> {
 }
 
 fn check_healed(run: &Run, found: &FindProblemsResponse) -> Result<(), String> {
-    let may_last =
-        |check: &str| LASTING_WARNINGS.contains(&check) || (check == "quorum" && run.cluster.shape.voters() == 1);
-    let are_explained =
-        found.findings.iter().all(|finding| finding.severity() == Severity::Note || may_last(&finding.check));
-    if are_explained && matches!(found.verdict(), Verdict::Healthy | Verdict::Degraded) {
-        Ok(())
-    } else {
-        Err(problems(found))
+    let warnings = Vec::from_iter(found.findings.iter().filter(|finding| finding.severity() > Severity::Note));
+    let is_working = matches!(found.verdict(), Verdict::Healthy | Verdict::Degraded);
+    if !is_working || !warnings.iter().all(|finding| may_last(run, finding)) {
+        return Err(problems(found));
+    }
+    warnings.iter().for_each(|finding| report::excuse(&format!("lasting warning of {}", finding.check)));
+    Ok(())
+}
+
+/// Whether a warning may be true in a healed cluster, because of its past, its shape, or the other workloads.
+fn may_last(run: &Run, finding: &Finding) -> bool {
+    let (shape, hosts) = (&run.cluster.shape, Vec::from_iter(run.cluster.nodes().iter().map(|node| node.host)));
+    let times_ms = || hosts.iter().map(|host| clocks::wall_ms(*host));
+    match finding.check.as_str() {
+        "clocks" => times_ms().fold(0, i64::max) - times_ms().fold(i64::MAX, i64::min) >= CLOCK_WARNING_MS,
+        "open-files" => shape.limits.get("open files").is_some_and(|limit| *limit < OPEN_FILES_MIN),
+        "quorum" => shape.voters() == 1 && finding.problem.contains("one voter"),
+        "racks" => shape.racks > 0,
+        "elections" => seam::reached().contains_key("unclean election"),
+        "balance" | "crashes" | "groups" | "links" | "tiered-storage" => true,
+        _ => false,
     }
 }
 

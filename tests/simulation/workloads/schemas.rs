@@ -25,6 +25,7 @@ const TOPIC: &str = "checked";
 /// Its versions stay for ever. Those of the other subjects are deleted too.
 const LASTING: &str = "checked-value";
 const PASSING: [&str; 2] = ["passing-a", "passing-b"];
+const UNUSED_ID: i64 = 2_000_000_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_MAX: Duration = Duration::from_secs(60);
 
@@ -71,7 +72,7 @@ impl User {
                 0..=4 => self.register_lasting(number).await,
                 // Few texts, so that subjects share them, and deleted ones come back.
                 5..=7 => drop(self.register(passing, schema(&format!("shared {}", number % 5), None)).await),
-                8 => drop(self.call_any("DELETE", &format!("/subjects/{passing}"), None).await),
+                8 => drop(self.delete(&format!("/subjects/{passing}")).await),
                 _ => self.register_and_remove(passing, number).await,
             }
         }
@@ -87,14 +88,24 @@ impl User {
         report::count("schemas registered", 1);
         let older = *self.client.chance().choose(&self.seen.borrow().lasting);
         futures::join!(self.look_up(id), self.look_up(older), self.produce(id));
+        if self.client.chance().one_in(5) {
+            self.produce(UNUSED_ID).await;
+        }
     }
 
     /// The removed schema is often the newest, so a registry that forgets its id gives that out next.
     async fn register_and_remove(&self, subject: &str, number: u64) {
         self.register(subject, schema(&format!("{} {number}", self.client.name), None)).await;
-        self.call_any("DELETE", &format!("/subjects/{subject}"), None).await;
-        if let Some((200, _)) = self.call_any("DELETE", &format!("/subjects/{subject}?permanent=true"), None).await {
-            report::count("subjects removed", 1);
+        self.delete(&format!("/subjects/{subject}")).await;
+        report::count("subjects removed", self.delete(&format!("/subjects/{subject}?permanent=true")).await.into());
+    }
+
+    /// Returns whether the deletion has succeeded. Another client may have deleted or filled the subject just before.
+    async fn delete(&self, path: &str) -> bool {
+        match self.call_any("DELETE", path, None).await {
+            Some((200, _)) => true,
+            Some((404 | 503, _)) | None => false,
+            Some((status, response)) => fail("bad response", format_args!("DELETE {path}: {status} {response}")),
         }
     }
 
@@ -106,7 +117,9 @@ impl User {
                 self.note(id, &text);
                 Some(id)
             }
-            (409 | 503, _) => None,
+            // Only a schema with the field can conflict with another.
+            (409, _) if text.contains(r#""name":"f""#) => None,
+            (503, _) => None,
             _ => fail("bad response", format_args!("{subject}: {status} {response}")),
         }
     }
@@ -137,11 +150,16 @@ impl User {
             check(response.responses[0].partition_responses[0].error_code)
         };
         match sent.await {
+            Ok(()) if id == UNUSED_ID => fail("unknown schema accepted", format_args!("the leader takes id {id}")),
             Ok(()) => report::count("records with a checked schema", 1),
+            Err(Failure::Refused(ResponseError::InvalidRecord)) if id == UNUSED_ID => {}
             Err(Failure::Refused(ResponseError::InvalidRecord)) => {
                 fail("lost schema", format_args!("the leader refuses id {id}"))
             }
-            Err(_) => self.client.forget_leader(TOPIC, 0),
+            Err(failure) => {
+                self.client.forget_leader(TOPIC, 0);
+                self.client.retry_after(failure, "Produce").await;
+            }
         }
     }
 

@@ -64,6 +64,15 @@ impl Admin {
         self.doubts.borrow().contains(&command)
     }
 
+    /// Counts an excuse if a late call of one of these commands may have undone another. Returns whether it may.
+    pub fn may_have_undone(&self, commands: &[&str]) -> bool {
+        let is_in_doubt = commands.iter().any(|command| self.is_in_doubt(command));
+        if is_in_doubt {
+            report::excuse("late command of a link");
+        }
+        is_in_doubt
+    }
+
     /// Forgets the doubts, because the commands go to a link with another name from now on.
     pub fn forget_doubts(&self) {
         self.doubts.take();

@@ -121,6 +121,7 @@ pub async fn compare_tables(mut source: Cursor, mut mirror: Cursor, end: i64, cl
         if difference.is_none() {
             return report::count("tables compared with a mirror", 1);
         }
+        report::excuse("table read during its compaction");
     }
     report::fail("false claim", format_args!("{claim}, but {} differs in the key {difference:?}", source.ledger));
 }

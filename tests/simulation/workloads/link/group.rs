@@ -79,12 +79,19 @@ pub async fn watch(cursor: Cursor, site: Rc<Admin>) {
         client.pause(300, 1_500).await;
         let Some(offset) = committed(client, ledger).await else { continue };
         report::count("group offsets seen on a mirror", 1);
-        // A purged log has no batches that show its end. A late commit of the group is no copy.
+        // A purged log has no batches that show its end.
         if offset <= ledger.mirrored_end.get().max(ledger.purged_end.get())
-            || ledger.doubtful_commits.borrow().contains(&(client.cluster.name.clone(), offset))
             || cursor.reader.attempt_offset_at(LATEST).await.is_ok_and(|end| offset <= end)
-            || site.group_offset(GROUP, ledger).await < Some(offset)
         {
+            continue;
+        }
+        // The group sent this commit while the cluster was the source, so it is no copy.
+        if ledger.doubtful_commits.borrow().contains(&(client.cluster.name.clone(), offset)) {
+            report::excuse("late commit on a mirror");
+            continue;
+        }
+        if site.group_offset(GROUP, ledger).await < Some(offset) {
+            report::excuse("outdated group offset on a mirror");
             continue;
         }
         // A deposed leader names an old high watermark, so the disks decide.

@@ -25,7 +25,10 @@ impl Operator {
         loop {
             let outcome = self.mirror.reverse(&request).await;
             // The first link of a cluster waits for all of its controllers, also for one that stays broken.
-            if outcome.as_ref().is_err_and(|status| status.message().contains("may still lack mirror links")) {
+            if outcome.as_ref().is_err_and(|status| status.message().contains("may still lack mirror links"))
+                && self.has_broken_node()
+            {
+                report::excuse("first link waits for a broken node");
                 self.caught_up.made();
             }
             let Ok(report) = outcome else { continue };
@@ -44,6 +47,11 @@ impl Operator {
             request.cut_head |= is_named(HEAD);
             self.rest(0, 300).await;
         }
+    }
+
+    /// Whether the mirror's cluster may still have the plan's lasting fault.
+    fn has_broken_node(&self) -> bool {
+        self.run.plan.lasting.is_some() && Rc::ptr_eq(&self.mirror.cluster, &self.run.cluster)
     }
 
     /// Checks the losses of a report. A call with consent may have cut the tail already.

@@ -5,6 +5,7 @@ use super::ledger::Kind;
 use super::operator::{Operator, PLAIN, named_offsets};
 use crate::clients::reader::{EARLIEST, LATEST};
 use crate::report;
+use crate::workloads::commands::view::stores_purges;
 use highwater_proto::admin::*;
 use std::collections::BTreeSet;
 use tonic::Code;
@@ -41,7 +42,7 @@ impl Operator {
         self.is_paused = true;
         let link = self.status().await;
         let is_paused = link.paused && link.topics.iter().all(|topic| topic.state() == MirrorState::Paused);
-        if !is_paused && !self.mirror.is_in_doubt("resume") {
+        if !is_paused && !self.mirror.may_have_undone(&["resume"]) {
             self.fail("false claim", format_args!("the pause succeeded, but the link is {link:?}"));
         }
     }
@@ -57,9 +58,11 @@ impl Operator {
             });
             let may_miss_tombstones = ledgers.any(|ledger| ledger.kind == Kind::Compacted { forgets_tombstones: true });
             if is_overtaken {
+                report::excuse("link overtaken by a purge");
                 let request = ChangeMirrorRequest { name: self.link.clone(), topics: vec![topic.name.clone()] };
                 let _ = self.mirror.resume(&request).await;
             } else if may_miss_tombstones && topic.reason.contains("missed tombstones") {
+                report::excuse("link that missed tombstones");
                 condition = Condition::MissedTombstones;
             } else if !topic.reason.is_empty() {
                 self.fail("link stopped", &topic.reason);
@@ -68,7 +71,7 @@ impl Operator {
         if link.paused && !self.is_paused {
             let request = ChangeMirrorRequest { name: self.link.clone(), topics: Vec::new() };
             let is_resumed = self.mirror.resume(&request).await.is_ok();
-            if is_resumed && !self.mirror.is_in_doubt("pause") && self.status().await.paused {
+            if is_resumed && self.status().await.paused && !self.mirror.may_have_undone(&["pause"]) {
                 self.fail("false claim", "the link is still paused after it was resumed");
             }
         }
@@ -102,7 +105,9 @@ impl Operator {
         let ledger = self.chance.choose(&plain);
         let end = (ledger.acked_end.get() - *self.chance.choose(&[0, 1, 5, 30])).max(0);
         ledger.purged_end.set(ledger.purged_end.get().max(end));
-        for cluster in self.run.clusters() {
+        // A mirror stores the start that it has followed only afterwards, so its next leader may miss the purge.
+        let source = (!stores_purges(&self.source.cluster).await).then_some(&self.source.cluster);
+        for cluster in source.into_iter().chain([&self.mirror.cluster]) {
             cluster.purged.borrow_mut().insert((PLAIN.into(), ledger.partition), ledger.purged_end.get());
         }
         let (name, partitions) = (PLAIN.into(), vec![ledger.partition]);
@@ -148,8 +153,8 @@ impl Operator {
 /// Repeats a deletion until the link is gone.
 pub async fn delete_link(site: &Admin, request: &DeleteMirrorRequest) {
     while site.link(&request.name).await.is_some() {
-        let may_return = site.is_in_doubt("create") || site.is_in_doubt("reverse");
-        if site.delete(request).await.is_ok() && !may_return && site.link(&request.name).await.is_some() {
+        let is_left = site.delete(request).await.is_ok() && site.link(&request.name).await.is_some();
+        if is_left && !site.may_have_undone(&["create", "reverse"]) {
             report::fail("false claim", format_args!("{} still exists after it was deleted", request.name));
         }
     }

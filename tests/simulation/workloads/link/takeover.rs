@@ -69,6 +69,7 @@ impl Operator {
                     || ledger.doubtful_commits.borrow().iter().any(|(_, offset)| *offset < end)
             };
             if refusal.message().contains("only the source has the oldest") && self.ledgers().iter().any(may_lag) {
+                report::excuse("promotion refused for a group below a purge");
                 break;
             }
             if self.run.phase() == Phase::Faults && self.chance.one_in(6) {
@@ -114,13 +115,19 @@ impl Operator {
         let evidence = format!("the group is at {offset:?} in {ledger}, and was at {at_source:?} at the source");
         // The last write of an earlier link may have taken effect at the source only after its failover.
         let is_late_copy = async || offset > at_source && offset == self.source.group_offset(GROUP, ledger).await;
-        if is_promotion && !ledger.may_be_last_commit(offset) && !is_late_copy().await {
-            self.fail("group offset lost", format_args!("the promotion succeeded, but {evidence}"));
+        if is_promotion && !ledger.may_be_last_commit(offset) {
+            if !is_late_copy().await {
+                self.fail("group offset lost", format_args!("the promotion succeeded, but {evidence}"));
+            }
+            report::excuse("late copy of a group's offset");
         }
         let name = &self.mirror.cluster.name;
         let is_late_commit = |offset| ledger.doubtful_commits.borrow().contains(&(name.clone(), offset));
-        if offset.is_some_and(|offset| offset > seal && !is_late_commit(offset)) {
-            self.fail("offset beyond the end", format_args!("the mirrored records end at {seal}, but {evidence}"));
+        if let Some(offset) = offset.filter(|offset| *offset > seal) {
+            if !is_late_commit(offset) {
+                self.fail("offset beyond the end", format_args!("the mirrored records end at {seal}, but {evidence}"));
+            }
+            report::excuse("late commit on a mirror");
         }
         ledger.committed.set(offset);
     }

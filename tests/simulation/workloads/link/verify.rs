@@ -42,7 +42,9 @@ impl Operator {
             }
             let Some(committed) = committed else { continue };
             let here = self.mirror.group_offset(GROUP, ledger).await;
-            if here < Some(committed) && !here.is_some_and(|offset| ledger.is_doubtful_commit(offset)) {
+            if here < Some(committed) && here.is_some_and(|offset| ledger.is_doubtful_commit(offset)) {
+                report::excuse("late commit at a link's source");
+            } else if here < Some(committed) {
                 let evidence = format!("the group was at {committed} in {ledger}, and is at {here:?} on the mirror");
                 self.fail("group offset lost", format_args!("verify found no difference, but {evidence}"));
             }

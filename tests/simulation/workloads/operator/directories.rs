@@ -5,6 +5,7 @@ use crate::clients::client::Client;
 use crate::cluster::node::Node;
 use crate::machine::disk::Renamed;
 use crate::machine::process::{Death, ProcessId};
+use crate::machine::{self, seam};
 use crate::plan::fault::Kind;
 use crate::report;
 use crate::run::Phase;
@@ -18,14 +19,24 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const NO_SPACE: [&str; 4] = ["No space left", "no storage space", "has room for only", "is full"];
 
 /// A broker, and the name of a replica's directory.
 type Replica = (i32, String);
 
+/// A move that a process has accepted.
+struct Move {
+    node: Rc<Node>,
+    process: Option<ProcessId>,
+    target: PathBuf,
+    asked_at: Duration,
+    /// The partition as the node's log names it.
+    subject: String,
+}
+
 pub struct DirectoryMoves {
     client: Rc<Client>,
-    /// The moves that a process has accepted, with their targets.
-    begun: BTreeMap<Replica, (Rc<Node>, Option<ProcessId>, PathBuf)>,
+    begun: BTreeMap<Replica, Move>,
     /// The replicas for which a request may still arrive.
     open: BTreeSet<Replica>,
 }
@@ -57,6 +68,7 @@ impl DirectoryMoves {
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
         let (client, broker, process, name) = (self.client.clone(), node.id, node.process(), topic.to_string());
         client.tell(format_args!("moves {topic}-{partition} to {path} on {}", node.host));
+        let (asked_at, subject) = (machine::now(), format!("Partition({topic}-{partition})"));
         let response = operator.run.spawn_client(0, async move {
             // The client learns the brokers' addresses with the leader.
             let _ = client.leader(&name, 0).await;
@@ -65,12 +77,11 @@ impl DirectoryMoves {
         let code = response.await.ok().and_then(|response| Some(response.results.first()?.partitions[0].error_code));
         let replica = (broker, directory_name(&operator.view.topics[topic], partition));
         self.begun.remove(&replica);
-        // A move ends without a word if its disk fills up or fails.
-        let has_good_disks = ![Kind::FullDisk, Kind::FailingDisk].iter().any(|kind| operator.run.plan.has_fault(*kind));
         match code {
             None => _ = self.open.insert(replica),
-            Some(0) if has_good_disks && !self.open.contains(&replica) => {
-                self.begun.insert(replica, (node.clone(), process, path.into()));
+            Some(0) if !self.open.contains(&replica) => {
+                self.begun
+                    .insert(replica, Move { node: node.clone(), process, target: path.into(), asked_at, subject });
             }
             Some(_) => {}
         }
@@ -78,7 +89,7 @@ impl DirectoryMoves {
 
     /// Forgets the moves that are complete, and those whose process or replica is gone. Returns a move that is left.
     pub fn check(&mut self, operator: &Operator) -> Result<(), String> {
-        self.begun.retain(|(broker, name), (node, process, target)| {
+        self.begun.retain(|(broker, name), Move { node, process, target, asked_at, subject }| {
             let mut own = operator.view.partitions().filter(|(_, at)| at.replicas.contains(broker) && !is_moving(at));
             if node.process() != *process || !own.any(|(topic, at)| directory_name(topic, at.partition) == *name) {
                 return false;
@@ -86,9 +97,17 @@ impl DirectoryMoves {
             let copies = Vec::from_iter(log_directories(node).into_iter().filter(|path| path.ends_with(name)));
             let is_complete = matches!(&copies[..], [copy] if copy.starts_with(&*target));
             report::count("moves between directories verified", is_complete.into());
+            // A broker gives up a move for which the disk has no space, and tells the operator to ask again.
+            let lacks_space =
+                |line: &str| line.contains(&*subject) && NO_SPACE.iter().any(|words| line.contains(words));
+            let failures = seam::lines_since("move between directories failed", *asked_at);
+            if !is_complete && failures.iter().any(|(host, line)| *host == node.host && lacks_space(line)) {
+                report::excuse("move between directories without space");
+                return false;
+            }
             !is_complete && !copies.is_empty()
         });
-        self.begun.iter().next().map_or(Ok(()), |(replica, (.., to))| Err(format!("{replica:?} is not in {to:?}")))
+        self.begun.iter().next().map_or(Ok(()), |(replica, it)| Err(format!("{replica:?} is not in {:?}", it.target)))
     }
 }
 

@@ -3,7 +3,6 @@
 //! The last command that took effect decides a partition's target. So the target must be the goal of a command that
 //! has just succeeded, or of one that is open. Without a success it may also be the target of the view before.
 
-use crate::report;
 use crate::workloads::commands::view::{View, is_moving, target};
 use highwater_proto::admin::Partition;
 
@@ -27,6 +26,14 @@ pub enum Goal {
     Without(i32),
 }
 
+/// A target that fails the run, unless the balancer has set it.
+pub struct Surprise {
+    pub topic: String,
+    pub partition: i32,
+    pub invariant: &'static str,
+    pub evidence: String,
+}
+
 #[derive(Default)]
 pub struct Placement {
     /// The wishes that have succeeded since the last view.
@@ -41,8 +48,9 @@ impl Placement {
         self.done.extend(is_done.then_some(wish));
     }
 
-    pub fn check(&mut self, before: &View, after: &View) {
-        let done = std::mem::take(&mut self.done);
+    /// Returns the partitions whose targets the commands do not explain.
+    pub fn check(&mut self, before: &View, after: &View) -> Vec<Surprise> {
+        let (done, mut surprises) = (std::mem::take(&mut self.done), Vec::new());
         for (topic, old) in before.partitions() {
             let Some(new) = after.same(topic, old) else { continue };
             let concerns = |wish: &&Wish| {
@@ -54,9 +62,11 @@ impl Placement {
             let is_reached = goals.iter().any(|goal| goal.is_reached(old, new, goals.len() == 1));
             if !is_reached && (is_claimed || target(old) != target(new)) {
                 let invariant = if is_claimed { "false success" } else { "change without a command" };
-                report::fail(invariant, format_args!("{}: {old:?} became {new:?}; goals: {goals:?}", topic.name));
+                let evidence = format!("{}: {old:?} became {new:?}; goals: {goals:?}", topic.name);
+                surprises.push(Surprise { topic: topic.name.clone(), partition: old.partition, invariant, evidence });
             }
         }
+        surprises
     }
 }
 

@@ -8,7 +8,7 @@ use crate::machine::{self, trace};
 use crate::plan::shape::Roles;
 use crate::run::{Run, within};
 use crate::workloads::commands::sender::FULL_RATE;
-use crate::workloads::commands::view::is_moving;
+use crate::workloads::commands::view::{View, is_moving};
 use crate::workloads::plain::{IDEMPOTENT, Traffic};
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub async fn play(run: Rc<Run>) {
     let rate = *operator.sender.chance.choose(&[10_000, 30_000, FULL_RATE]);
     operator.sender.set_throttle(rate).await;
     run.prepared().await;
+    // Other workloads may have placed their replicas meanwhile.
+    operator.view = View::take(&run.cluster, &mut operator.sender.chance, None).await;
 
     let (producer, reader) = (traffic.start_producer(&run.cluster, IDEMPOTENT), traffic.start_reader(&run.cluster));
     let mut directories = DirectoryMoves::new(&operator);

@@ -1,7 +1,8 @@
 //! The operator's knowledge of the cluster, and the checks that follow each command.
 
 use super::flags::Flags;
-use super::placement::Placement;
+use super::placement::{Placement, Surprise};
+use crate::machine::{self, seam};
 use crate::report;
 use crate::run::Run;
 use crate::workloads::commands::sender::Sender;
@@ -10,6 +11,10 @@ use highwater_proto::admin::SetDrainingRequest;
 use highwater_proto::rpc;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// The time in which a controller logs the outcome of a change that its balancer has proposed.
+const LOGGING_MAX: Duration = Duration::from_secs(20);
 
 pub struct Operator {
     pub run: Rc<Run>,
@@ -34,15 +39,39 @@ impl Operator {
         for broker in after.brokers().filter(|broker| broker.draining && !self.drains.may_be(broker.id, false)) {
             check_gets_no_replicas(broker.id, &self.view, &after);
         }
-        // The balancer moves replicas without a command.
-        if !self.run.plan.has_workload("balancer") {
-            self.placement.check(&self.view, &after);
+        for surprise in self.placement.check(&self.view, &after) {
+            match self.find_balancers_move(&surprise).await {
+                Some(excuse) => report::excuse(excuse),
+                None => report::fail(surprise.invariant, surprise.evidence),
+            }
         }
         let drained = after.brokers().filter(|broker| broker.draining).map(|broker| broker.id).collect();
         self.drains.check(after.brokers().map(|broker| broker.id), drained);
         self.votes.check(self.run.cluster.nodes().iter().map(|node| node.id), after.voters());
         self.announce_voters(None);
         std::mem::replace(&mut self.view, after)
+    }
+
+    /// Looks for a sign that the balancer has changed this partition since the last view. The balancer logs a move only
+    /// after its commit, so a controller that is deposed or gets no response may leave none.
+    async fn find_balancers_move(&mut self, surprise: &Surprise) -> Option<&'static str> {
+        let (since, end) = (self.view.began_at, machine::now() + LOGGING_MAX);
+        let subject = format!("topic={} partition={} ", surprise.topic, surprise.partition);
+        let has_line = |branch, words: &str| seam::lines_since(branch, since).iter().any(|it| it.1.contains(words));
+        let mut term = self.view.cluster.term;
+        while self.run.plan.has_workload("balancer") {
+            match () {
+                () if has_line("balancer moves", &subject) => return Some("move of the balancer"),
+                () if has_line("balancer cancels", "") => return Some("move that the balancer cancelled"),
+                () if has_line("balancer's change not committed", "") || term != self.view.cluster.term => {
+                    return Some("move of the balancer without a log line");
+                }
+                () if machine::now() > end => break,
+                () => self.sender.pause(500).await,
+            }
+            term = View::take(&self.run.cluster, &mut self.sender.chance, Some("")).await.cluster.term;
+        }
+        None
     }
 
     /// Tells the faults which nodes vote. `changing` is a node whose vote is about to come or go.
