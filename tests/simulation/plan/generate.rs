@@ -172,12 +172,6 @@ impl Plan {
         self.faults.iter().chain(&self.lasting).any(|fault| fault.kind == kind)
     }
 
-    /// Returns how many times as fast as true time the fastest clock runs.
-    pub fn fastest_clock_rate(&self) -> f64 {
-        let drifts = self.faults.iter().chain(&self.lasting).filter(|fault| fault.kind == Kind::ClockDrift);
-        1.0 + drifts.map(|drift| drift.amount).fold(0, i64::max) as f64 / 1e6
-    }
-
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a plan has only tables, lists, texts and numbers")
     }

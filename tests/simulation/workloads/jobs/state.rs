@@ -1,7 +1,9 @@
 //! The state that the clients share with the workload.
 
 use super::ledger::Ledger;
+use crate::machine::host::Host;
 use crate::run::{Progress, Run};
+use crate::workloads::clocks;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -16,4 +18,11 @@ pub struct Jobs {
     /// Moves for a partition when an acknowledgement is confirmed.
     pub progress: Vec<Rc<Progress>>,
     pub is_over: Cell<bool>,
+}
+
+impl Jobs {
+    /// Returns the hosts whose clocks may time a lock or a back-off.
+    pub fn brokers(&self) -> Vec<Host> {
+        clocks::of_brokers(&self.run.cluster)
+    }
 }

@@ -18,7 +18,7 @@ pub struct Membership {
     client: Rc<Client>,
     coordinator: GroupCoordinator,
     /// The name of the group and of its topic.
-    pub queue: &'static str,
+    queue: &'static str,
     pub id: String,
     pub partitions: RefCell<Vec<i32>>,
     /// The time through which the worker was surely in the group without a break.

@@ -124,14 +124,13 @@ async fn create_group(checker: &Rc<Client>, partitions: i32) {
 
 /// Waits until the group has finished all records.
 async fn wait_for_the_ends(queue: &Queue, checker: &Rc<Client>) {
+    wait_for_starts(checker, GROUP, queue.traffic.partitions).await;
     let ends = queue.traffic.history.borrow().high_watermarks.clone();
-    let ends = BTreeMap::from_iter(ends.into_iter().map(|(place, end)| (i32::from(place), end)));
-    wait_for_starts(checker, GROUP, &ends).await;
-    queue.history.borrow_mut().starts = ends;
+    queue.history.borrow_mut().starts = ends.into_iter().map(|(place, end)| (i32::from(place), end)).collect();
 }
 
-/// Waits until the group's start offsets are `ends`.
-pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, ends: &BTreeMap<i32, i64>) {
+/// Waits until the group's start offsets are the ends of its topic, which late markers may still move.
+pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, partitions: i32) {
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     let coordinator = GroupCoordinator::new(checker, name);
@@ -140,7 +139,11 @@ pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, ends: &BT
         let (_, response) = described.ok_or("DescribeShareGroupOffsets fails")?;
         let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
         let starts = BTreeMap::from_iter(rows.map(|row| (row.partition_index, row.start_offset)));
-        if starts == *ends { Ok(()) } else { Err(format!("it is at {starts:?} of {ends:?}")) }
+        let mut ends = BTreeMap::new();
+        for partition in 0..partitions {
+            ends.insert(partition, Reader::new(checker, name, partition, 0).offset_at(LATEST).await);
+        }
+        if starts == ends { Ok(()) } else { Err(format!("it is at {starts:?} of {ends:?}")) }
     })
     .await;
 }

@@ -90,15 +90,19 @@ impl Worker {
 
     /// Fetches and acknowledges in one session, until the worker turns to another partition.
     async fn work_on(&self, partition: i32) -> Result<Fate, Failure> {
-        let mut session = Session::new(&self.client, &self.membership, partition).await?;
+        let mut session = Session::new(&self.client, GROUP, &self.membership.id, partition).await?;
         // The leader epoch of the session's broker, and the time since which the worker has known it.
         let mut epoch = session.leader_epoch().await.map(|epoch| (epoch, now_ms()));
         // The places in the history of the records that the worker holds.
         let mut held = 0..0;
         while !held.is_empty() || self.stays_with(partition) {
             let (acks, asked_ms) = (self.decide(held.clone()), now_ms());
-            let is_apart = !acks.is_empty() && (self.client.chance().one_in(2) || !self.queue.wants_workers());
-            let reply = if is_apart { session.acknowledge(&acks).await } else { session.fetch(&acks).await }?;
+            let is_apart = self.client.chance().one_in(2);
+            let reply = match acks.is_empty() {
+                false if !self.queue.wants_workers() => session.close(&acks).await?,
+                false if is_apart => session.acknowledge(&acks).await?,
+                _ => session.fetch(&acks).await?,
+            };
             let acknowledged = held;
             self.note_outcome(acknowledged.clone(), reply.acknowledgement);
             held = self.note_deliveries(partition, reply.acquired?, asked_ms);
