@@ -8,7 +8,7 @@ use highwater_config::admin::{AUDIT_FILE, AUDIT_FILE_BYTES};
 use highwater_config::node::NodeConfig;
 use highwater_platform::threads::inbox::{self, Inbox, Sender, Taken};
 use highwater_platform::threads::worker::{self, Next, Worker};
-use highwater_platform::{clock, disk};
+use highwater_platform::{clock, disk, simulated};
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ impl AuditLog {
     /// Starts the log if any port is protected or a file is configured. Fails if the file cannot be written.
     pub fn start(config: &NodeConfig, is_protected: bool) -> Result<Option<AuditLog>, String> {
         let path = match config.kafka.text(AUDIT_FILE) {
-            "" if is_protected => config.data_dir.join("audit.log"),
+            // The log is appended to outside the platform's seam, and a simulated node has no real directory.
+            "" if is_protected && !simulated::is_running() => config.data_dir.join("audit.log"),
             "" => return Ok(None),
             path => path.into(),
         };
