@@ -45,10 +45,11 @@ impl GroupActivity {
                 subscribed: if are_consumers { subscribed(machine, stored.map(|stored| &**stored)) } else { None },
             };
         }
-        if machine.protocol_type().is_empty() {
+        let last = stored.and_then(|stored| stored.history.last());
+        // An empty group of another type loses its protocol type when a classic member begins to join.
+        if machine.protocol_type().is_empty() && last.is_none() {
             return GroupActivity::Standalone;
         }
-        let last = stored.and_then(|stored| stored.history.last());
         GroupActivity::Empty { since_ms: last.filter(|last| last.members == 0).map(|last| last.at_ms) }
     }
 }

@@ -55,6 +55,11 @@ impl GroupRuntime {
             return self.append_share_states(partition, &handle.group, state, deletions);
         }
         let tombstones = state.offsets.tombstones(&handle.group, |_| true);
+        // This deletion writes neither to the log nor to the metadata, so a deposed coordinator would confirm it.
+        if tombstones.is_empty() && !self.image().groups.groups.contains_key(&handle.group) {
+            let (runtime, partition) = (self.to_arc(), partition.clone());
+            return Ok(Box::pin(async move { runtime.confirm_leadership(&partition).await }));
+        }
         let (runtime, receiver) = (self.to_arc(), self.write_offsets(partition, handle, state, tombstones)?);
         Ok(Box::pin(async move { runtime.wait_for_write(receiver).await }))
     }

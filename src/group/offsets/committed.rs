@@ -114,6 +114,8 @@ pub(crate) struct Offsets {
     pub(super) by_topic: SmallMap<Arc<str>, Vec<VisibleOffset>>,
     /// Number of pending commits of each partition.
     pub(super) pending: WhilePending<u32>,
+    /// Number of those pending commits whose clients were told of a failure.
+    overdue: WhilePending<u32>,
     /// The first offset of each pending append.
     pub(super) in_flight: BTreeSet<Offset>,
     /// The place of a partition's newest tombstone, kept while older commits may still be pending.
@@ -149,7 +151,7 @@ impl Offsets {
         let mut records = (first.0..).zip(records).peekable();
         while let Some((at, OffsetRecord { key, value })) = records.next() {
             // Count down first: `apply` remembers a tombstone only while other commits of the partition are pending.
-            let is_last = self.end_pending(&key);
+            let is_last = count_down(&mut self.pending, &key);
             self.apply(Offset(at), &key.topic, key.partition, value);
             if records.peek().is_none_or(|(_, next)| next.key.topic != key.topic)
                 && let Some(entries) = self.by_topic.get_mut(&key.topic)
@@ -169,7 +171,7 @@ impl Offsets {
         self.in_flight.remove(&first);
         self.record_bytes -= records.iter().map(pending_bytes).sum::<usize>();
         for OffsetRecord { key, .. } in records {
-            if self.end_pending(key) {
+            if count_down(&mut self.pending, key) {
                 forget(&mut self.newest_tombstones, key);
                 self.forget_origin(&key.topic);
             }
@@ -177,10 +179,24 @@ impl Offsets {
         self.free_pending_maps();
     }
 
+    /// Notes that the write of these pending records has failed, although they may still be replicated.
+    pub(crate) fn begin_overdue(&mut self, records: &[OffsetRecord]) {
+        for OffsetRecord { key, .. } in records {
+            *self.overdue.entry(key.topic.clone()).or_default().entry(key.partition).or_default() += 1;
+        }
+    }
+
+    /// Undoes [`Offsets::begin_overdue`], just before the records are finished or cancelled.
+    pub(crate) fn end_overdue(&mut self, records: &[OffsetRecord]) {
+        for OffsetRecord { key, .. } in records {
+            count_down(&mut self.overdue, key);
+        }
+    }
+
     /// An emptied map would keep its last node.
     fn free_pending_maps(&mut self) {
         if self.pending.is_empty() {
-            (self.pending, self.in_flight, self.newest_tombstones, self.undecided) = Default::default();
+            (self.pending, self.overdue, self.in_flight, self.newest_tombstones, self.undecided) = Default::default();
         }
     }
 
@@ -213,19 +229,6 @@ impl Offsets {
         if !self.by_topic.contains_key(name) && !self.pending.contains_key(name) {
             self.origins.remove(name);
         }
-    }
-
-    /// Counts one pending commit of the partition fewer. Returns true if it was the last.
-    fn end_pending(&mut self, key: &OffsetKey) -> bool {
-        let Some(count) = self.pending.get_mut(&key.topic).and_then(|counts| counts.get_mut(&key.partition)) else {
-            return true;
-        };
-        *count -= 1;
-        if *count > 0 {
-            return false;
-        }
-        forget(&mut self.pending, key);
-        true
     }
 
     /// Applies one record of the log. The order of the calls does not matter.
@@ -330,6 +333,13 @@ impl Offsets {
         self.pending.get(topic).is_some_and(|counts| counts.contains_key(&partition))
     }
 
+    /// Tells whether a pending commit may still be acknowledged. One that has failed holds up no fetch, because the ISR
+    /// may stay below its minimum for long.
+    pub(crate) fn is_unstable(&self, topic: &str, partition: i32) -> bool {
+        let count = |counts: &WhilePending<u32>| counts.get(topic).and_then(|counts| counts.get(&partition)).copied();
+        count(&self.pending) > count(&self.overdue)
+    }
+
     /// Returns all visible offsets, by topic and partition.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&Arc<str>, i32, Committed)> {
         self.by_topic
@@ -401,6 +411,19 @@ fn offset_bytes(metadata: &str, expire_ms: Option<i64>) -> usize {
 /// Estimates the heap of a pending record.
 pub(crate) fn pending_bytes(record: &OffsetRecord) -> usize {
     PENDING_BYTES + record.value.as_ref().map_or(0, |value| value.metadata.len())
+}
+
+/// Counts one commit of the partition fewer. Returns true if it was the last.
+fn count_down(counts: &mut WhilePending<u32>, key: &OffsetKey) -> bool {
+    let Some(count) = counts.get_mut(&key.topic).and_then(|counts| counts.get_mut(&key.partition)) else {
+        return true;
+    };
+    *count -= 1;
+    if *count > 0 {
+        return false;
+    }
+    forget(counts, key);
+    true
 }
 
 fn forget<T>(passing: &mut WhilePending<T>, key: &OffsetKey) {

@@ -21,7 +21,7 @@ impl Coordinator {
         wanted: &[(String, Vec<i32>)],
     ) -> Result<DeletedOffsets, GroupError> {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let (receiver, deleted) = {
+        let (is_unwritten, receiver, deleted) = {
             let mut state = handle.lock();
             if state.machine.is_share() {
                 return Err(GroupError::OtherType("share"));
@@ -61,9 +61,13 @@ impl Coordinator {
                     value: None,
                 })
                 .collect();
-            (self.runtime.write_offsets(&partition, &handle, &mut state, tombstones)?, deleted)
+            (tombstones.is_empty(), self.runtime.write_offsets(&partition, &handle, &mut state, tombstones)?, deleted)
         };
         self.runtime.wait_for_write(receiver).await?;
+        // A deposed coordinator finds nothing to delete where only its successor has an offset.
+        if is_unwritten {
+            self.runtime.confirm_leadership(&partition).await?;
+        }
         Ok(deleted)
     }
 }

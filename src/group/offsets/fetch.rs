@@ -1,6 +1,5 @@
 //! Handles OffsetFetch.
 
-use super::records::{OffsetKey, OffsetRecord};
 use super::requests::{Committed, FallbackOffsets, FetchedOffsets, WantedOffsets};
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
@@ -9,7 +8,6 @@ use crate::timers::Millis;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::group_partition::{TRANSACTIONS_TOPIC, is_internal};
 use highwater_metadata::image::Image;
-use highwater_platform::clock;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an open fork may hold up the other partitions of a request.
@@ -26,26 +24,15 @@ impl Coordinator {
     ) -> Result<(), GroupError> {
         // Without transactions an old offset only repeats records, which consumers must expect anyway.
         if require_stable && self.runtime.image().topic_by_name(TRANSACTIONS_TOPIC).is_some() {
-            match self.confirm_leadership(group).await {
+            // A broker that is cut off does not hear of its successor, and old offsets would repeat a job's output.
+            let partition = self.runtime.partition_of(group)?;
+            match self.runtime.confirm_leadership(&partition).await {
                 // A consumer of librdkafka would give up after a few errors, and then read nothing.
                 Err(GroupError::NotAvailable) if is_leader.await => {}
                 confirmed => confirmed?,
             }
         }
         self.wait_for_markers(group).await
-    }
-
-    /// Proves that no other broker has become the group's coordinator. A broker that is cut off does not hear of its
-    /// successor, and its old offsets would make a consumer process records twice.
-    ///
-    /// The proof is a write, because a deposed leader gets none replicated. It deletes a key that no offset has.
-    async fn confirm_leadership(&self, group: &str) -> Result<(), GroupError> {
-        let partition = self.runtime.partition_of(group)?;
-        let key = OffsetKey { group: "".into(), topic: "".into(), partition: 0 };
-        let written =
-            partition.log.append(partition.epoch, &[OffsetRecord { key, value: None }], None, clock::wall_ms())?;
-        let replicated = tokio::time::timeout(self.runtime.settings.commit_timeout, written.replicated).await;
-        replicated.unwrap_or(Err(GroupError::NotAvailable))
     }
 
     /// Checks that this member may fetch offsets; `None` if the request names no member.
@@ -132,7 +119,7 @@ impl Coordinator {
                     || (require_stable && stored.as_ref().is_some_and(|stored| reveals_fork(stored, id, &image)));
                 has_others && is_safe && self.runtime.open_fork_age(id) >= FORK_WAIT_MS
             };
-            if (require_stable && offsets.is_some_and(|it| it.is_pending(topic, partition)))
+            if (require_stable && offsets.is_some_and(|it| it.is_unstable(topic, partition)))
                 || (offsets.is_some_and(|it| it.awaits_fork(&image, topic, partition)) && !id.is_some_and(may_pass))
             {
                 return Err(GroupError::UnstableOffset);

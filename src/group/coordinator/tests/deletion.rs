@@ -251,3 +251,26 @@ async fn an_empty_group_is_deleted_with_its_offsets() {
     stage.lead(LeaderEpoch(6)).await;
     assert_eq!(stage.fetched(false), Ok(None));
 }
+
+#[tokio::test]
+async fn a_deletion_covers_a_commit_that_failed_but_stays_in_the_log() {
+    let stage = Stage::new().await;
+    stage.log.high_watermark.send_replace(0);
+    *stage.log.fails_after_append.lock() = true;
+    assert_eq!(stage.commit("", -1, 1).await, Err(GroupError::NotAvailable));
+    assert_eq!(stage.fetched(true), Ok(None), "a failed commit holds up no fetch");
+    *stage.log.fails_after_append.lock() = false;
+    stage.log.high_watermark.send_replace(usize::MAX);
+    assert_eq!(stage.groups.delete("g").await, Ok(()));
+    stage.lead(LeaderEpoch(6)).await;
+    assert_eq!(stage.fetched(true), Ok(None));
+}
+
+#[tokio::test]
+async fn a_deletion_of_nothing_needs_a_write_that_no_deposed_coordinator_gets() {
+    let stage = Stage::new().await;
+    stage.commit("", -1, 1).await.expect("committed");
+    *stage.log.refuses.lock() = true;
+    let deleted = stage.groups.delete_offsets("g", &[("t".to_string(), vec![5])]).await;
+    assert_eq!(deleted, Err(GroupError::NotAvailable));
+}

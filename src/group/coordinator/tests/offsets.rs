@@ -1,6 +1,8 @@
 //! Tests committed offsets: when they become visible, and when they expire.
 
 use super::stage::*;
+use crate::classic::requests::Join;
+use crate::consumer::requests::{Heartbeat, JOIN, LEAVE};
 use crate::error::GroupError;
 use crate::offsets::requests::FallbackOffsets;
 use crate::settings::Settings;
@@ -230,4 +232,26 @@ async fn only_a_former_reader_begins_a_restored_topic_at_its_start() {
     let wanted = [("t".to_string(), vec![0])];
     let fetched = stage.groups.fetch_offsets_or("g", Some(&wanted[..]), false, &starts).expect("led");
     assert!(matches!(&fetched[0].1[0].1, Ok(Some(found)) if found.offset == 4));
+}
+
+#[tokio::test]
+async fn a_classic_member_that_begins_to_join_lets_no_offset_expire_early() {
+    let stage = Stage::new().await;
+    let beat = |epoch| Heartbeat {
+        group: "g".into(),
+        member: "m".into(),
+        epoch,
+        rebalance_timeout_ms: Some(10_000),
+        topics: Some(vec!["t".into()]),
+        owned: Some(Default::default()),
+        ..Heartbeat::default()
+    };
+    // The commit has a time in 1970.
+    let epoch = stage.groups.consumer_heartbeat(beat(JOIN)).await.expect("joined").epoch;
+    stage.commit("m", epoch, 42).await.expect("committed");
+    stage.groups.consumer_heartbeat(beat(LEAVE)).await.expect("left");
+    let joined = stage.groups.join(Join { member_id_required: true, ..join("a", "") }).await;
+    assert!(matches!(joined, Err(GroupError::MemberIdRequired(_))), "{joined:?}");
+    stage.groups.runtime.expire(clock::wall_ms()).await;
+    assert_eq!(stage.fetched(true), Ok(Some(42)));
 }

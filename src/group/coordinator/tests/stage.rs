@@ -172,6 +172,8 @@ pub(super) struct FakeLog {
     pub high_watermark: watch::Sender<usize>,
     /// Appends are refused while this is true.
     pub refuses: Mutex<bool>,
+    /// While this is true, appends stay in the log but fail, as when the ISR falls below its minimum.
+    pub fails_after_append: Mutex<bool>,
     /// Loads wait until this is open.
     pub loads: watch::Sender<bool>,
 }
@@ -182,6 +184,7 @@ impl FakeLog {
             records: Mutex::default(),
             high_watermark: watch::Sender::new(usize::MAX),
             refuses: Mutex::default(),
+            fails_after_append: Mutex::default(),
             loads: watch::Sender::new(true),
         })
     }
@@ -202,8 +205,11 @@ impl OffsetsLog for FakeLog {
         let first = all.len();
         all.extend_from_slice(records);
         let end = all.len();
-        let mut mark = self.high_watermark.subscribe();
+        let (mut mark, fails) = (self.high_watermark.subscribe(), *self.fails_after_append.lock());
         let replicated = async move {
+            if fails {
+                return Err(GroupError::NotAvailable);
+            }
             mark.wait_for(|mark| *mark >= end).await.map_err(|_| GroupError::NotCoordinator)?;
             Ok(())
         };
@@ -220,7 +226,7 @@ impl OffsetsLog for FakeLog {
     }
 
     fn high_watermark(&self) -> Offset {
-        unreachable!("this log has no transactions")
+        self.end().min(Offset((*self.high_watermark.borrow()).try_into().unwrap_or(i64::MAX)))
     }
 
     fn guard(&self, _: ProducerId, _: ProducerEpoch) -> Result<TransactionGuard, GroupError> {
