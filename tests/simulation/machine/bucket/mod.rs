@@ -10,6 +10,6 @@ mod objects;
 mod requests;
 mod store;
 
-pub use self::objects::Bucket;
+pub use self::objects::{Bucket, Effect};
 pub use self::requests::{BucketFault, harm, heal, of};
 pub(super) use self::store::open;

@@ -3,7 +3,7 @@
 //! A request that was sent takes effect whether or not its caller still waits. The store has no process for that. Each
 //! look at a bucket first serves the requests that have arrived since the last one, in the order of their arrival.
 
-use super::objects::Bucket;
+use super::objects::{Arrival, Bucket, Effect};
 use crate::machine::{queue, trace};
 use object_store::{Error, Result};
 use std::cell::RefCell;
@@ -68,25 +68,29 @@ pub fn heal(fault: BucketFault) {
     });
 }
 
-/// Sends a request, and waits for its response. `work` gets the bucket and the time of the arrival.
+/// Sends a request, and waits for its response. `work` serves it at its arrival.
 pub(super) async fn send<T: Send + 'static>(
     url: String,
     verb: &'static str,
     name: String,
-    work: impl FnOnce(&mut Bucket, Duration) -> Result<T> + Send + 'static,
+    work: impl FnOnce(&mut Bucket, Arrival) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     // A process that was killed at a disk operation runs on for a moment, unseen.
     if !queue::running().is_alive() {
         return std::future::pending().await;
     }
-    let (host, (responder, response)) = (queue::running().host(), oneshot::channel());
+    let (host, sent_at, (responder, response)) = (queue::running().host(), queue::now(), oneshot::channel());
     let travel_time = with_service(|service| {
         let (number, travel_time) = (service.sent, service.travel_time());
         trace::record(host, verb, number, name.as_bytes());
         let request = move |service: &mut Service, arrival: Result<Duration>| {
-            let outcome = arrival.and_then(|at| match verb == "put" && service.faults.contains(&BucketFault::Full) {
-                true => Err(refusal("400 Bad Request", "XMinioAdminBucketQuotaExceeded")),
-                false => work(service.buckets.entry(url).or_default(), at),
+            let outcome = arrival.and_then(|at| {
+                let (bucket, arrival) = (service.buckets.entry(url).or_default(), Arrival { host, sent_at, at });
+                if verb == "put" && service.faults.contains(&BucketFault::Full) {
+                    bucket.change(name.clone(), Effect::Refused, arrival);
+                    return Err(refusal("400 Bad Request", "XMinioAdminBucketQuotaExceeded"));
+                }
+                work(bucket, arrival)
             });
             trace::record(host, if outcome.is_ok() { "is served" } else { "is refused" }, number, name.as_bytes());
             let _caller_may_be_gone = responder.send(service.response(outcome));

@@ -1,6 +1,6 @@
 //! A node's handle of a bucket: the operations of `ObjectStore` that `platform::store` uses.
 
-use super::objects::{Bucket, Object};
+use super::objects::{Bucket, Effect, Object};
 use super::requests::{self, refusal};
 use crate::machine::host::FIRST_WALL_MS;
 use async_trait::async_trait;
@@ -27,11 +27,11 @@ pub(in crate::machine) fn open(url: &str) -> Arc<dyn ObjectStore> {
 impl ObjectStore for Store {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         let (name, bytes) = (location.to_string(), Bytes::from(payload));
-        let put = move |bucket: &mut Bucket, written_at| {
+        let put = move |bucket: &mut Bucket, arrival| {
             if options.mode == PutMode::Create && bucket.objects.contains_key(&name) {
                 return Err(refusal("412 Precondition Failed", "PreconditionFailed"));
             }
-            bucket.write(name, Object { bytes, written_at });
+            bucket.change(name, Effect::Written(bytes), arrival);
             Ok(PutResult { e_tag: None, version: None, extensions: Default::default() })
         };
         requests::send(self.url.clone(), "put", location.to_string(), put).await
@@ -55,8 +55,8 @@ impl ObjectStore for Store {
         let url = self.url.clone();
         let deleted = locations.try_collect().and_then(|paths: Vec<Path>| {
             let names = Vec::from_iter(paths.iter().map(Path::to_string));
-            requests::send(url, "delete", names.join(" "), move |bucket, _| {
-                names.iter().for_each(|name| drop(bucket.objects.remove(name)));
+            requests::send(url, "delete", names.join(" "), move |bucket, arrival| {
+                names.into_iter().for_each(|name| bucket.change(name, Effect::Deleted, arrival));
                 Ok(stream::iter(paths.into_iter().map(Ok)))
             })
         });

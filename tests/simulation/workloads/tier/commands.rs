@@ -1,15 +1,18 @@
 //! The commands of the bucket's operator, each as one attempt on any node.
 
 use super::backup;
-use super::site::Site;
+use super::site::{Partition, Site};
 use crate::clients::client::Client;
 use crate::report::{self, fail};
+use crate::run::within;
+use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::tier_client::TierClient;
-use highwater_proto::admin::{SyncTierRequest, TierProblem, VerifyTierRequest};
+use highwater_proto::admin::topics_client::TopicsClient;
+use highwater_proto::admin::{self, *};
 use std::fmt::Debug;
 use std::time::Duration;
 use tonic::transport::Channel;
-use tonic::{Response, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
 /// The time in which a command must succeed if it is repeated. It covers the longest run with its healing.
 pub const REPEATING_MAX: Duration = Duration::from_secs(200);
@@ -50,27 +53,41 @@ pub async fn call<T: Debug>(
     outcome
 }
 
+/// Returns a partition's replicas and leader, from a node that has just caught up with the controller.
+pub async fn describe_current(client: &Client, partition: &Partition) -> admin::Partition {
+    within(REPEATING_MAX, format_args!("no node described {}", partition.topic), async || {
+        let channel = any_node(client);
+        // A node catches up before it looks for the link of a verification, and no link has an empty name.
+        let probe = MirrorsClient::new(channel.clone()).verify_metadata(VerifyMirrorMetadataRequest::default()).await;
+        probe.err().filter(|status| status.code() == Code::NotFound).ok_or("the node has not caught up")?;
+        let request = DescribeTopicRequest { name: partition.topic.clone(), local_only: true };
+        let response = TopicsClient::new(channel).describe(request).await.map_err(|status| status.to_string())?;
+        Ok(response.into_inner().partitions.swap_remove(partition.id.partition as usize))
+    })
+    .await
+}
+
 /// Syncs, and checks in the bucket that the claim is true.
 pub async fn sync(site: &Site, client: &Client) -> Result<(), String> {
-    let mut claim = site.claim();
+    let claim = site.claim();
     let messages = call(site, client, "tier sync", async |mut tier| tier.sync(SyncTierRequest {}).await).await?;
     messages.last().and_then(|last| last.checkpoint).ok_or("the call ended early")?;
     backup::check_newest(site, &claim);
-    site.partitions.iter().filter(|it| it.is_switched).for_each(|it| _ = claim.bounds.remove(&it.id));
     site.synced.replace(claim);
     report::count("syncs checked", 1);
     Ok(())
 }
 
-/// Verifies the bucket, and returns the problems. Only a topic that the operator has damaged may have any.
+/// Verifies the bucket, and returns the problems. Only an object that the operator has damaged may have any.
 pub async fn verify(site: &Site, client: &Client, deep: bool) -> Result<Vec<TierProblem>, String> {
     let request = VerifyTierRequest { deep, ..Default::default() };
     let messages = call(site, client, "tier verify", async |mut tier| tier.verify(request).await).await?;
     let last = messages.last().filter(|last| last.is_complete).ok_or("the call ended early")?;
     report::count("segments verified", last.segments as usize);
     let problems = Vec::from_iter(messages.into_iter().flat_map(|message| message.problems));
+    let damaged = site.partitions.iter().filter(|partition| partition.is_damaged.get());
     let is_true =
-        |problem: &TierProblem| site.partitions.iter().any(|it| it.is_damaged.get() && it.topic == problem.topic);
+        |problem: &TierProblem| damaged.clone().any(|it| it.ledger.borrow().harmed_objects.contains(&problem.object));
     match problems.iter().find(|problem| !is_true(problem)) {
         Some(problem) => fail("verify failed", format_args!("{problem:?}")),
         None => Ok(problems),

@@ -26,6 +26,8 @@ pub struct Ledger {
     pub purged: i64,
     /// The offsets whose objects the workload has removed or damaged.
     pub harmed: Vec<Range<i64>>,
+    /// The names of those objects, and of the manifests that it has removed.
+    pub harmed_objects: BTreeSet<String>,
     /// The offsets that a repair was allowed to skip.
     pub given_up: Vec<Range<i64>>,
 }
@@ -88,6 +90,15 @@ impl Ledger {
         let mut required = Vec::from_iter(rows.map(|(offset, _)| *offset));
         required.reverse();
         required
+    }
+
+    /// Whether all records below `start` may be deleted.
+    pub fn may_start_at(&self, start: i64) -> bool {
+        start <= self.purge_asked
+    }
+
+    pub fn is_harmed(&self, offset: i64) -> bool {
+        self.harmed.iter().any(|harmed| harmed.contains(&offset))
     }
 
     /// Returns the timestamp of the record at an offset, if that is known.

@@ -4,6 +4,7 @@ use super::site::{Kind, Partition, Site};
 use super::stored::{self, LocalStarts};
 use super::{commands, offsets, operator, readers, transactions, watch, writer};
 use crate::machine::bucket::{self, Bucket};
+use crate::report;
 use crate::run::within;
 use futures::FutureExt;
 use futures::future::join_all;
@@ -76,12 +77,13 @@ fn check_purged(site: &Site, bucket: &Bucket) -> Result<(), String> {
     for partition in site.partitions.iter().filter(|partition| partition.kind == Kind::Purged) {
         let (entry, purged) =
             (stored::entry_in(&newest, partition).unwrap_or_default(), partition.ledger.borrow().purged);
-        // The objects of an upload that no later one has overtaken stay for a day.
-        let mut segments =
-            stored::uploaded(bucket, partition).into_iter().filter(|(id, _)| id.revision <= entry.revision);
-        if let Some((id, offsets)) = segments.find(|(_, offsets)| offsets.last().is_some_and(|last| *last < purged)) {
+        let mut segments = stored::uploaded(bucket, partition);
+        segments.retain(|(_, offsets)| offsets.last().is_some_and(|last| *last < purged));
+        if let Some((id, offsets)) = segments.iter().find(|(id, _)| id.revision <= entry.revision) {
             return Err(format!("{id:?} has {offsets:?} of {}, which starts at {purged}", partition.name()));
         }
+        // The objects of an upload that no later one has overtaken stay for a day, because it may still be committed.
+        segments.iter().for_each(|_| report::excuse("abandoned upload of deleted records"));
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! play ─→ load ─┬→ writer, transactions ─→ ledger: the records of a partition ←─ readers: follower and sampler
 //!   │           ├→ offsets: a group's commits
-//!   │           ├→ operator, repair ─→ commands: the admin API
+//!   │           ├→ operator, repair, last_copy ─→ commands: the admin API
 //!   │           └→ watch ─→ backup: checkpoints and their claims ─→ stored: the bucket and the disks
 //!   └→ restore: a new cluster under unrest ─→ load again
 //! ```
@@ -12,6 +12,7 @@
 
 mod backup;
 mod commands;
+mod last_copy;
 mod ledger;
 mod load;
 mod offsets;

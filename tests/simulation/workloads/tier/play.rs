@@ -107,9 +107,8 @@ async fn create_partition(client: &Client, topic: &str, kind: Kind, is_switched:
     create_topic(client, topic, 1, if kind == Kind::Compacted { "compact" } else { "delete" }).await;
     let find = async || client.leader(topic, 0).await.map_err(|failure| failure.to_string());
     let leader = within(CREATION_MAX, format_args!("{topic} got no leader"), find).await;
-    let (id, (is_damaged, last_batches)) = (TopicPartition::new(TopicId(leader.topic_id), 0), Default::default());
-    let ledger = Ledger::new(format!("{topic}-0"), kind == Kind::Compacted).into();
-    Rc::new(Partition { topic: topic.to_string(), id, kind, is_switched, ledger, is_damaged, last_batches })
+    let ledger = Ledger::new(format!("{topic}-0"), kind == Kind::Compacted);
+    Rc::new(Partition::new(topic, TopicPartition::new(TopicId(leader.topic_id), 0), kind, is_switched, ledger))
 }
 
 async fn create_topic(client: &Client, topic: &str, partitions: i32, policy: &str) {

@@ -1,7 +1,6 @@
 //! A reader that follows a partition, a sampler that returns to old offsets and timestamps, and the last reading.
 
-use super::site::{Kind, Partition, Site};
-use super::writer::PROGRESS_MAX;
+use super::site::{PROGRESS_MAX, Partition, Site};
 use crate::clients::client::{Client, Failure};
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
 use crate::machine;
@@ -19,15 +18,15 @@ const TABLE_READINGS: usize = 3;
 
 /// Reads from the beginning until the site stops.
 pub async fn follow(site: &Site, client: &Rc<Client>, partition: &Partition) {
-    let name = format!("reads of {} from {}", client.name, partition.name());
-    let progress =
-        (partition.kind != Kind::Repaired).then(|| site.run.progress(name, Needs::Transactions, PROGRESS_MAX));
+    let progress = site.progress(partition, client, Needs::Transactions);
     let mut reader = new_reader(client, partition, 0);
     reader.rack = client.chance().choose(&site.cluster.brokers()).rack.clone();
     while !site.is_stopping.get() {
         let before = reader.position;
         poll(&mut reader, partition).await;
-        progress.iter().filter(|_| reader.position > before).for_each(|progress| progress.made());
+        if reader.position > before {
+            progress.made();
+        }
         client.pause(0, 600).await;
     }
 }
@@ -85,9 +84,10 @@ pub async fn read_back(client: &Rc<Client>, partition: &Partition) {
         }
         match table.iter().find(|(key, content)| **content != Content::Tombstone && deleted.get(key) == Some(&true)) {
             Some((key, _)) if reading == TABLE_READINGS => fail("deleted key came back", format!("{key} in {name}")),
-            Some(_) => client.pause(500, 600).await,
+            Some(_) => report::excuse("tombstone removed during a reading"),
             None => break,
         }
+        client.pause(500, 600).await;
     }
 }
 
@@ -132,14 +132,14 @@ async fn search(reader: &Reader, partition: &Partition) -> Result<(), Failure> {
         return Ok(());
     };
     let found = reader.attempt_offset_at(wanted_ms).await?;
-    // A deposed leader may not have the record yet.
-    if epoch().await? != first_epoch {
-        return Ok(());
-    }
+    let has_one_leader = epoch().await? == first_epoch;
     let ledger = partition.ledger.borrow();
     let passed = ledger.required(0..if found < 0 { end } else { found });
     let missed = passed.into_iter().find(|offset| ledger.timestamp_at(*offset) >= Some(wanted_ms));
-    if missed.is_some() || ledger.timestamp_at(found).is_some_and(|found_ms| found_ms < wanted_ms) {
+    if missed.is_some() && found < 0 && !has_one_leader {
+        // Stale metadata may have led the client back to a deposed leader, which does not have the record.
+        report::excuse("search at a deposed leader");
+    } else if missed.is_some() || ledger.timestamp_at(found).is_some_and(|found_ms| found_ms < wanted_ms) {
         let evidence = format!("{} got offset {found} of {name} for {wanted_ms}, and passed {missed:?}", client.name);
         fail("wrong offset for a time", evidence);
     }

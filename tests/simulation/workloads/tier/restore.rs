@@ -26,7 +26,7 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
     }
     let cluster = Cluster::start(name, shape);
     checks::ready(&cluster).await;
-    let Some(site) = expected_site(old, &cluster) else { return checks::clean_stop(&cluster).await };
+    let site = expected_site(old, &cluster);
 
     // The first operator to see the restore complete lets the clients in, while the other's command may still run.
     let operators = (0..chance.between(1, 3) as usize).map(|number| {
@@ -50,10 +50,10 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
     report::count(if is_synced { "restores after a sync" } else { "restores from a moment under load" }, 1);
 }
 
-/// Returns the site that the newest checkpoint describes. Returns `None` if that has no records of the first partition.
-fn expected_site(old: &Site, cluster: &Rc<Cluster>) -> Option<Rc<Site>> {
-    let (_, checkpoint) = bucket::of(&cluster.shape.configs[URL_CONFIG], |it| stored::newest_checkpoint(it))?;
-    stored::entry_in(&checkpoint, &old.partitions[0]).filter(|entry| entry.has_records())?;
+/// Returns the site that the newest checkpoint describes.
+fn expected_site(old: &Site, cluster: &Rc<Cluster>) -> Rc<Site> {
+    let newest = bucket::of(&cluster.shape.configs[URL_CONFIG], |it| stored::newest_checkpoint(it));
+    let (_, checkpoint) = newest.unwrap_or_else(|| fail("sync not kept", "there is no checkpoint"));
     let partitions = old.partitions.iter().filter_map(|partition| {
         let entry = stored::entry_in(&checkpoint, partition)?;
         let ledger = partition.ledger.borrow().restored(entry.start.0..entry.covered_end().0);
@@ -61,7 +61,7 @@ fn expected_site(old: &Site, cluster: &Rc<Cluster>) -> Option<Rc<Site>> {
     });
     let site = Site::new(&old.run, cluster, partitions.collect());
     site.commits.replace(stored::commits_in(&checkpoint, &site.partitions[0]));
-    Some(site)
+    site
 }
 
 /// Runs the command once. It has also succeeded if an earlier or another command has made the cluster the owner.
@@ -89,9 +89,9 @@ async fn compare(site: &Site, is_synced: bool) {
         if end > saved_end + i64::from(partition.kind == Kind::Transactional) {
             fail("copy differs", format_args!("{} ends at {end}, and its checkpoint at {saved_end}", partition.name()));
         }
-        let last_batches = partition.last_batches.take();
-        if is_synced && partition.recognises_retries() {
-            writer::repeat(&client, partition, &last_batches).await;
+        let round = partition.last_round.take();
+        if is_synced && partition.recognises(&round) {
+            writer::repeat(&client, partition, &round).await;
         }
     }
     let commits = site.commits.borrow().clone();

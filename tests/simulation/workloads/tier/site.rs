@@ -3,17 +3,19 @@
 use super::ledger::Ledger;
 use crate::clients::client::Client;
 use crate::cluster::Cluster;
-use crate::plan::fault::Kind as FaultKind;
-use crate::run::Run;
+use crate::run::{Needs, Progress, Run};
 use bytes::Bytes;
 use chaos_checker::history::table::Row;
 use highwater_ids::TopicPartition;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 pub const URL_CONFIG: &str = "highwater.tier.url";
+/// As in `plain`, and the time for a wait of the producer, and for requests that the store has left without a response.
+pub const PROGRESS_MAX: Duration = Duration::from_secs(45);
 
 pub struct Site {
     pub run: Rc<Run>,
@@ -25,8 +27,6 @@ pub struct Site {
     pub commits: RefCell<BTreeMap<String, i64>>,
     /// The claim of the last sync that succeeded.
     pub synced: RefCell<Claim>,
-    /// Whether a fault has filled the store, or will.
-    pub was_full: Cell<bool>,
     pub is_stopping: Cell<bool>,
 }
 
@@ -48,11 +48,26 @@ pub struct Partition {
     pub kind: Kind,
     /// Whether the operator turns the topic's tiering off and on.
     pub is_switched: bool,
+    /// Whether the operator has asked to turn it off, and whether such a request has got no response.
+    pub was_disabled: Cell<bool>,
+    pub has_interrupted_disable: Cell<bool>,
     pub ledger: RefCell<Ledger>,
     /// Whether the newest checkpoint may lead to an object that the operator has damaged.
     pub is_damaged: Cell<bool>,
-    /// The last batches of one producer, with their records.
-    pub last_batches: RefCell<Vec<(Bytes, Vec<Row>)>>,
+    /// The last round of one producer.
+    pub last_round: RefCell<Round>,
+    /// While a producer repeats its last round, the operator leaves the records from this offset on alone.
+    pub repeated_from: Cell<Option<i64>>,
+    /// The signs of progress of the partition's clients.
+    pub progress: RefCell<Vec<Weak<Progress>>>,
+}
+
+/// The batches that a producer has had in flight at once.
+#[derive(Clone, Default)]
+pub struct Round {
+    /// No record of the round lies below this offset.
+    pub from: i64,
+    pub batches: Vec<(Bytes, Vec<Row>)>,
 }
 
 /// The facts that every checkpoint must have from a sync on.
@@ -67,12 +82,18 @@ impl Site {
     pub fn new(run: &Rc<Run>, cluster: &Rc<Cluster>, partitions: Vec<Rc<Partition>>) -> Rc<Site> {
         let (run, cluster, url) = (run.clone(), cluster.clone(), cluster.shape.configs[URL_CONFIG].clone());
         let (commits, synced, is_stopping) = Default::default();
-        let was_full = Cell::new(run.plan.has_fault(FaultKind::BucketFull));
-        Rc::new(Site { run, cluster, url, partitions, commits, synced, was_full, is_stopping })
+        Rc::new(Site { run, cluster, url, partitions, commits, synced, is_stopping })
     }
 
     pub fn client(&self, role: impl Display) -> Rc<Client> {
         Client::new(&self.cluster, format_args!("tier-{}-{role}", self.cluster.name))
+    }
+
+    /// Returns a sign of progress for a client of one partition.
+    pub fn progress(&self, partition: &Partition, client: &Client, needs: Needs) -> Rc<Progress> {
+        let progress = self.run.progress(format_args!("{} in {}", client.name, partition.name()), needs, PROGRESS_MAX);
+        partition.progress.borrow_mut().push(Rc::downgrade(&progress));
+        progress
     }
 
     /// Returns the claim of a sync that begins now.
@@ -86,10 +107,28 @@ impl Site {
 }
 
 impl Partition {
-    /// Whether each replica knows a producer's last five batches. A purge deletes them. A topic that is tiered again
-    /// reads its producers from its records, of which compaction has removed some.
-    pub fn recognises_retries(&self) -> bool {
-        self.kind != Kind::Purged && !(self.kind == Kind::Compacted && self.is_switched)
+    pub fn new(topic: &str, id: TopicPartition, kind: Kind, is_switched: bool, ledger: Ledger) -> Partition {
+        let (was_disabled, has_interrupted_disable, is_damaged, last_round, repeated_from, progress) =
+            Default::default();
+        Partition {
+            topic: topic.to_string(),
+            id,
+            kind,
+            is_switched,
+            was_disabled,
+            has_interrupted_disable,
+            ledger: ledger.into(),
+            is_damaged,
+            last_round,
+            repeated_from,
+            progress,
+        }
+    }
+
+    /// Whether each replica still knows the batches of a round. A producer is deleted with its records. A topic that is
+    /// tiered again reads its producers from its records, of which compaction has removed some.
+    pub fn recognises(&self, round: &Round) -> bool {
+        !self.ledger.borrow().may_start_at(round.from + 1) && !(self.kind == Kind::Compacted && self.was_disabled.get())
     }
 
     pub fn name(&self) -> String {

@@ -5,13 +5,17 @@ use crate::cluster::node::Node;
 use crate::machine::bucket::Bucket;
 use crate::machine::disk;
 use crate::report::fail;
+use bytes::Bytes;
 use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
 use highwater_records::batch;
 use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::checkpoint::{schemas, storage};
+use highwater_tier::error::FormatError;
 use highwater_tier::manifest::{Manifest, Page, SegmentRef};
 use highwater_tier::name::{self, ObjectKind, object_name};
+use highwater_tier::state::EndState;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// The first offset of each log on one node's disks, by the name of the log's directory.
 pub struct LocalStarts(BTreeMap<String, i64>);
@@ -32,8 +36,48 @@ impl LocalStarts {
 
     /// Returns `None` if the node has no log of the partition.
     pub fn get(&self, partition: &Partition) -> Option<i64> {
-        self.0.get(&format!("{}.{}", partition.name(), partition.id.topic.0.simple())).copied()
+        self.0.get(&directory_of(partition)).copied()
     }
+}
+
+/// The files of one partition on one node.
+#[derive(Default)]
+pub struct LocalLog {
+    segments: Vec<Vec<u8>>,
+    /// The stored log start. The files of the records below it are removed a little later.
+    start: i64,
+    /// Whether the broker has noted damage beside the log.
+    pub has_damage: bool,
+}
+
+impl LocalLog {
+    pub fn of(node: &Node, partition: &Partition) -> LocalLog {
+        let (directory, mut log) = (directory_of(partition), LocalLog::default());
+        disk::of(node.host, |disk| {
+            for path in disk.files().iter().filter(|path| path.parent().is_some_and(|it| it.ends_with(&directory))) {
+                let content = disk.content(path, false);
+                if path.ends_with("checkpoint") {
+                    let text = String::from_utf8_lossy(content);
+                    log.start = text.lines().find_map(|it| it.strip_prefix("log_start ")?.parse().ok()).unwrap_or(0);
+                }
+                log.has_damage |= path.ends_with("damage");
+                log.segments.extend(path.extension().is_some_and(|end| end == "log").then(|| content.to_vec()));
+            }
+        });
+        log
+    }
+
+    /// Whether the log has exactly this batch.
+    pub fn has(&self, wanted: &[u8]) -> bool {
+        self.segments.iter().any(|bytes| {
+            let mut batches = batch::batches(bytes).map_while(Result::ok);
+            batches.any(|found| found.header.base_offset.0 >= self.start && found.of(bytes) == wanted)
+        })
+    }
+}
+
+fn directory_of(partition: &Partition) -> String {
+    format!("{}.{}", partition.name(), partition.id.topic.0.simple())
 }
 
 pub fn read_checkpoint(bucket: &Bucket, name: &str) -> Checkpoint {
@@ -58,27 +102,47 @@ pub fn commits_in(checkpoint: &Checkpoint, partition: &Partition) -> BTreeMap<St
     of_topic.filter_map(|offsets| Some((offsets.group.clone(), offsets.partitions.iter().next()?.offset))).collect()
 }
 
+/// Returns the number of a checkpoint, or of the checkpoint for which an object of schemas was written.
+pub fn checkpoint_number(name: &str) -> Option<u64> {
+    let (directory, file) = name.split_once('/')?;
+    file.split('-').next()?.parse().ok().filter(|_| [storage::DIRECTORY, schemas::DIRECTORY].contains(&directory))
+}
+
+/// An object that is missing or damaged.
+pub struct Unusable {
+    pub name: String,
+    pub problem: String,
+    /// The object's row, if it is a segment.
+    pub segment: Option<SegmentRef>,
+}
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name, self.problem)
+    }
+}
+
 /// Returns the segments above the log start that an entry leads to. Fails if another of its objects is unusable.
-pub fn segments(bucket: &Bucket, partition: &Partition, entry: &TieredPartition) -> Result<Vec<SegmentRef>, String> {
+pub fn segments(bucket: &Bucket, partition: &Partition, entry: &TieredPartition) -> Result<Vec<SegmentRef>, Unusable> {
     let Some(id) = entry.manifest() else { return Ok(Vec::new()) };
-    let manifest = Manifest::decode(object(bucket, partition, id, ObjectKind::Manifest)?).map_err(|error| error.0)?;
-    manifest.state.map(|state| object(bucket, partition, state, ObjectKind::State)).transpose()?;
+    let name = |id, kind| object_name(partition.id, id, kind);
+    let manifest = read(bucket, name(id, ObjectKind::Manifest), |bytes| Manifest::decode(bytes))?;
+    manifest.state.map(|id| read(bucket, name(id, ObjectKind::State), |bytes| EndState::decode(bytes))).transpose()?;
     let mut segments = Vec::new();
     for page in &manifest.pages {
-        let page = Page::decode(object(bucket, partition, page.id, ObjectKind::Page)?).map_err(|error| error.0)?;
-        segments.extend(page.segments);
+        segments.extend(read(bucket, name(page.id, ObjectKind::Page), |bytes| Page::decode(bytes))?.segments);
     }
     Ok(segments.into_iter().chain(manifest.segments).filter(|segment| segment.end > entry.start).collect())
 }
 
-pub fn object<'a>(
+pub fn read<'a, T>(
     bucket: &'a Bucket,
-    partition: &Partition,
-    id: ObjectId,
-    kind: ObjectKind,
-) -> Result<&'a bytes::Bytes, String> {
-    let name = object_name(partition.id, id, kind);
-    bucket.objects.get(&name).map(|object| &object.bytes).ok_or_else(|| format!("{name} is missing"))
+    name: String,
+    decode: impl FnOnce(&'a Bytes) -> Result<T, FormatError>,
+) -> Result<T, Unusable> {
+    let object = bucket.objects.get(&name).ok_or("it is missing".to_string());
+    let decoded = object.and_then(|object| decode(&object.bytes).map_err(|error| error.0));
+    decoded.map_err(|problem| Unusable { name, problem, segment: None })
 }
 
 /// Returns the offsets that the batches of each segment object cover, whether a manifest lists it or not.

@@ -4,7 +4,7 @@
 
 use super::ledger::records_of;
 use super::site::{Partition, Site};
-use super::writer::{PROGRESS_MAX, new_rows};
+use super::writer::new_rows;
 use crate::clients::client::{Client, Failure};
 use crate::clients::producer::Producer;
 use crate::report;
@@ -14,8 +14,7 @@ use std::rc::Rc;
 
 /// Writes transactions until the site stops.
 pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition) {
-    let progress =
-        site.run.progress(format_args!("transactions of {}", client.name), Needs::Transactions, PROGRESS_MAX);
+    let progress = site.progress(partition, client, Needs::Transactions);
     let mut producer = Producer::transactional(client, &partition.topic, partition.id.partition);
     while !site.is_stopping.get() {
         match transact(&mut producer, partition).await {

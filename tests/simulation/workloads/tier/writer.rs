@@ -5,43 +5,40 @@
 //! for the next leader, and send their last batches again.
 
 use super::ledger::records_of;
-use super::site::{Kind, Partition, Site};
+use super::site::{Partition, Round, Site};
 use super::stored::LocalStarts;
 use crate::clients::client::Client;
 use crate::clients::producer::{IN_FLIGHT_MAX, Producer};
 use crate::report::{self, fail};
 use crate::run::Needs;
-use bytes::Bytes;
 use chaos_checker::history::table::{Content, Fate, Row};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// As in `plain`, and the time for a wait of the producer, and for requests that the store has left without a response.
-pub const PROGRESS_MAX: Duration = Duration::from_secs(45);
 const KEYS: u64 = 12;
 
 /// Writes until the site stops. One round in `repeats_one_in` is sent again.
 pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition, repeats_one_in: u64) {
-    let name = format!("writes of {} to {}", client.name, partition.name());
-    // A replica cannot catch up while the bucket lacks records, and no repair skips them while a replica is down.
-    let progress = (partition.kind != Kind::Repaired).then(|| site.run.progress(name, Needs::Several, PROGRESS_MAX));
+    let progress = site.progress(partition, client, Needs::Several);
     let mut producer = Producer::idempotent(client, &partition.topic, partition.id.partition).await;
     let (pause_max_ms, mut end) = (*client.chance().choose(&[400, 1_000, 2_500]), 0);
     while !site.is_stopping.get() {
-        let batches = write_round(&mut producer, partition, &mut end).await;
-        progress.iter().for_each(|progress| progress.made());
-        if partition.recognises_retries() && client.chance().one_in(repeats_one_in) {
+        let round = write_round(&mut producer, partition, &mut end).await;
+        progress.made();
+        if partition.recognises(&round) && client.chance().one_in(repeats_one_in) {
+            partition.repeated_from.set(Some(round.from));
             wait_for_next_leader(site, client, partition).await;
-            repeat(client, partition, &batches).await;
+            repeat(client, partition, &round).await;
+            partition.repeated_from.set(None);
         }
-        partition.last_batches.replace(batches);
+        partition.last_round.replace(round);
         client.pause(0, pause_max_ms).await;
     }
 }
 
 /// Writes up to five batches at once, and returns them. `end` is the offset behind the producer's last record.
-pub async fn write_round(producer: &mut Producer, partition: &Partition, end: &mut i64) -> Vec<(Bytes, Vec<Row>)> {
-    let client = producer.client.clone();
+pub async fn write_round(producer: &mut Producer, partition: &Partition, end: &mut i64) -> Round {
+    let (client, from) = (producer.client.clone(), *end);
     let count = client.chance().between(1, IN_FLIGHT_MAX as u64 + 1);
     let rows = Vec::from_iter((0..count).map(|_| new_rows(&client, partition, Fate::Committed)));
     let batches = Vec::from_iter(rows.iter().map(|rows| producer.batch(&records_of(rows))));
@@ -57,7 +54,7 @@ pub async fn write_round(producer: &mut Producer, partition: &Partition, end: &m
     };
     producer.send_all(&batches, on_ack).await;
     partition.ledger.borrow_mut().keys_in_flight.clear();
-    batches.into_iter().zip(rows).collect()
+    Round { from, batches: batches.into_iter().zip(rows).collect() }
 }
 
 pub fn new_rows(client: &Client, partition: &Partition, fate: Fate) -> Vec<Row> {
@@ -70,7 +67,7 @@ pub fn new_rows(client: &Client, partition: &Partition, fate: Fate) -> Vec<Row> 
 }
 
 /// Sends acknowledged batches again. The ledger fails the run unless they get the same offsets.
-pub async fn repeat(client: &Rc<Client>, partition: &Partition, batches: &[(Bytes, Vec<Row>)]) {
+pub async fn repeat(client: &Rc<Client>, partition: &Partition, Round { batches, .. }: &Round) {
     let (bytes, mut last_base) = (Vec::from_iter(batches.iter().map(|(bytes, _)| bytes.clone())), i64::MAX);
     let on_ack = |index: usize, base: i64| {
         partition.ledger.borrow_mut().acknowledge(&client.name, base, &batches[index].1);
