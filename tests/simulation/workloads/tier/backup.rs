@@ -78,6 +78,12 @@ fn check_objects(
     is_whole
 }
 
+/// Whether a full store has removed segments of a partition that a checkpoint leads to.
+pub fn has_lost_deleted_records(bucket: &Bucket, name: &str, partition: &Partition) -> bool {
+    let entry = stored::entry_in(&stored::read_checkpoint(bucket, name), partition).unwrap_or_default();
+    unusable_objects(bucket, partition, &entry).iter().any(|object| has_made_room(bucket, name, partition, object))
+}
+
 /// A repair that has not found the object of some offsets lists them as absent, until the operator gives them up.
 fn is_harmed(partition: &Partition, unusable: &Unusable) -> bool {
     let ledger = partition.ledger.borrow();

@@ -53,16 +53,26 @@ pub async fn call<T: Debug>(
     outcome
 }
 
-/// Returns a partition's replicas and leader, from a node that has just caught up with the controller.
+/// Returns a partition's present replicas and leader.
 pub async fn describe_current(client: &Client, partition: &Partition) -> admin::Partition {
-    within(REPEATING_MAX, format_args!("no node described {}", partition.topic), async || {
+    let topic = describe_topic(client, &partition.topic).await;
+    topic
+        .unwrap_or_else(|| fail("lost topic", &partition.topic))
+        .partitions
+        .swap_remove(partition.id.partition as usize)
+}
+
+/// Asks a node that has just caught up with the controller. Returns `None` if the topic does not exist.
+pub async fn describe_topic(client: &Client, name: &str) -> Option<DescribeTopicResponse> {
+    within(REPEATING_MAX, format_args!("no node described {name}"), async || {
         let channel = any_node(client);
         // A node catches up before it looks for the link of a verification, and no link has an empty name.
         let probe = MirrorsClient::new(channel.clone()).verify_metadata(VerifyMirrorMetadataRequest::default()).await;
         probe.err().filter(|status| status.code() == Code::NotFound).ok_or("the node has not caught up")?;
-        let request = DescribeTopicRequest { name: partition.topic.clone(), local_only: true };
-        let response = TopicsClient::new(channel).describe(request).await.map_err(|status| status.to_string())?;
-        Ok(response.into_inner().partitions.swap_remove(partition.id.partition as usize))
+        match TopicsClient::new(channel).describe(DescribeTopicRequest { name: name.into(), local_only: true }).await {
+            Err(status) if status.code() == Code::NotFound => Ok(None),
+            described => described.map(|it| Some(it.into_inner())).map_err(|status| status.to_string()),
+        }
     })
     .await
 }

@@ -1,11 +1,13 @@
 //! The records that one partition must have. Each acknowledgement and each read is checked against it at once.
 
+use super::retention::Retention;
 use crate::clients::producer::NewRecord;
 use crate::clients::reader::Record;
 use crate::report::fail;
 use chaos_checker::history::Value;
 use chaos_checker::history::table::{Content, Fate, Key, Row};
 use highwater_platform::clock;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -24,6 +26,15 @@ pub struct Ledger {
     /// The highest log start that a purge has asked for, and the highest that one has confirmed.
     pub purge_asked: i64,
     pub purged: i64,
+    /// The highest log start that a leader has told, and that leader's epoch.
+    pub told_start: (i64, i32),
+    pub retention: Option<Retention>,
+    /// Whether a restore has put the retention on hold.
+    pub is_held: bool,
+    /// The retention protects no record below this offset.
+    expired_end: Cell<i64>,
+    /// The size of all batches that were sent.
+    bytes_sent: u64,
     /// The offsets whose objects the workload has removed or damaged.
     pub harmed: Vec<Range<i64>>,
     /// The names of those objects, and of the manifests that it has removed.
@@ -37,20 +48,35 @@ pub struct Sent {
     pub timestamp_ms: i64,
     /// A record of a transaction counts as aborted until its producer asks for the commit.
     pub fate: Fate,
+    /// The size of the batches that were sent up to the end of this record's.
+    pub bytes_until: u64,
     offset: Option<i64>,
 }
 
 impl Ledger {
-    pub fn new(name: String, is_compacted: bool) -> Ledger {
-        Ledger { name, is_compacted, ..Ledger::default() }
+    pub fn new(name: String, is_compacted: bool, retention: Option<Retention>) -> Ledger {
+        Ledger { name, is_compacted, retention, ..Ledger::default() }
     }
 
     /// Returns a record with a new value, which the caller puts into a batch at once.
     pub fn new_row(&mut self, key: Key, fate: Fate) -> Row {
         self.values += 1;
         let value = Value::new(0, self.values);
-        self.sent.insert(value, Sent { timestamp_ms: clock::wall_ms(), fate, offset: None });
+        self.sent.insert(value, Sent { timestamp_ms: clock::wall_ms(), fate, bytes_until: 0, offset: None });
         Row { key, content: Content::Value(value) }
+    }
+
+    pub fn note_batch(&mut self, rows: &[Row], bytes: usize) {
+        self.bytes_sent += bytes as u64;
+        let bytes_until = self.bytes_sent;
+        for row in rows {
+            self.sent_mut(row).into_iter().for_each(|sent| sent.bytes_until = bytes_until);
+        }
+    }
+
+    /// Whether the producers are idempotent. A leader forgets a producer whose batches in flight have expired.
+    pub fn is_idempotent(&self) -> bool {
+        !matches!(self.retention, Some(Retention::Millis(_)))
     }
 
     pub fn set_fate(&mut self, rows: &[Row], fate: Fate) {
@@ -82,7 +108,7 @@ impl Ledger {
     /// Returns those of `offsets` whose records nothing may have removed, in order.
     pub fn required(&self, offsets: Range<i64>) -> Vec<i64> {
         let mut later_keys = BTreeSet::from_iter(self.keys_in_flight.iter().copied());
-        let rows = self.rows.range(offsets.start.max(self.purge_asked)..).rev().filter(|(offset, row)| {
+        let rows = self.rows.range(offsets.start.max(self.deletable_end())..).rev().filter(|(offset, row)| {
             let is_superseded = self.is_compacted && !later_keys.insert(row.key);
             let is_kept = !is_superseded && !self.given_up.iter().any(|range| range.contains(offset));
             is_kept && **offset < offsets.end && self.sent_of(row).is_some_and(|sent| sent.fate == Fate::Committed)
@@ -94,7 +120,19 @@ impl Ledger {
 
     /// Whether all records below `start` may be deleted.
     pub fn may_start_at(&self, start: i64) -> bool {
-        start <= self.purge_asked
+        start <= self.deletable_end()
+    }
+
+    /// Returns the first offset that no purge has asked for, and whose record the retention is known to protect.
+    fn deletable_end(&self) -> i64 {
+        let Some(retention) = self.retention.filter(|_| !self.is_held) else { return self.purge_asked };
+        for (offset, row) in self.rows.range(self.expired_end.get().max(self.purge_asked)..) {
+            if self.sent_of(row).is_some_and(|sent| !retention.may_delete(sent, self.bytes_sent)) {
+                return *offset;
+            }
+            self.expired_end.set(offset + 1);
+        }
+        i64::MAX
     }
 
     pub fn is_harmed(&self, offset: i64) -> bool {
@@ -110,20 +148,23 @@ impl Ledger {
     pub fn restored(&self, offsets: Range<i64>) -> Ledger {
         let mut ledger = self.clone();
         ledger.rows.retain(|offset, _| *offset < offsets.end);
-        ledger.sent.retain(|_, sent| sent.offset.is_none_or(|offset| offset < offsets.end));
+        ledger.sent.retain(|_, sent| !self.is_idempotent() || sent.offset.is_none_or(|offset| offset < offsets.end));
         ledger.given_up.iter_mut().for_each(|range| range.end = range.end.min(offsets.end));
+        (ledger.told_start, ledger.expired_end, ledger.is_held) = ((0, 0), Cell::new(0), true);
         Ledger { acked_end: offsets.end, purge_asked: offsets.start, purged: offsets.start, ..ledger }
     }
 
     fn note(&mut self, client: &str, offset: i64, row: Row) {
-        let name = self.name.clone();
+        let (name, is_idempotent) = (self.name.clone(), self.is_idempotent());
         let seen = format_args!("{name}@{offset} is {} for {client}", row.content);
         if let Some(other) = self.rows.insert(offset, row).filter(|other| *other != row) {
             fail("inconsistent offset", format_args!("{seen}, and was {} before", other.content));
         }
         match self.sent_mut(&row).map(|sent| *sent.offset.get_or_insert(offset)) {
             None if row.content != Content::Tombstone => fail("phantom", format_args!("{seen}, which was not sent")),
-            Some(first) if first != offset => fail("duplicate", format_args!("{seen}, and is at offset {first} too")),
+            Some(first) if first != offset && is_idempotent => {
+                fail("duplicate", format_args!("{seen}, and is at offset {first} too"))
+            }
             _ => {}
         }
     }

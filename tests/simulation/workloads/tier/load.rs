@@ -2,7 +2,8 @@
 
 use super::site::{Kind, Partition, Site};
 use super::stored::{self, LocalStarts};
-use super::{commands, offsets, operator, readers, transactions, watch, writer};
+use super::{commands, offsets, operator, readers, retention, topic_restore, transactions, watch, writer};
+use crate::machine;
 use crate::machine::bucket::{self, Bucket};
 use crate::report;
 use crate::run::within;
@@ -22,12 +23,15 @@ enum Role {
     Sampler,
     Group,
     Operator,
+    TopicRestorer,
 }
 
 /// Runs the clients until `end` resolves. Returns a copy of the bucket from a moment under load.
 pub async fn run(site: &Rc<Site>, end: impl Future<Output = ()>) -> Option<Bucket> {
     let of_partitions = site.partitions.iter().flat_map(|it| [Role::Writer(it.clone()), Role::Reader(it.clone())]);
     let roles = of_partitions.chain([Role::Repeater, Role::Sampler, Role::Group, Role::Operator]);
+    let restores_topics = machine::stream(&format!("topic restores of {}", site.cluster.name)).one_in(3);
+    let roles = roles.chain(restores_topics.then_some(Role::TopicRestorer));
     let clients = roles.enumerate().map(|(number, role)| site.run.spawn_client(number, act(site.clone(), role)));
     let stopping = end.map(|()| site.is_stopping.set(true));
     futures::join!(watch::watch(site), join_all(clients), stopping).0
@@ -49,6 +53,7 @@ async fn act(site: Rc<Site>, role: Role) {
         Role::Sampler => readers::sample(&site, &site.client("sampler")).await,
         Role::Group => offsets::commit(&site, &site.client("group")).await,
         Role::Operator => operator::operate(&site, &site.client("operator")).await,
+        Role::TopicRestorer => topic_restore::restore_topics(&site, &site.client("topic-restorer")).await,
     }
 }
 
@@ -62,19 +67,26 @@ pub async fn check_at_rest(site: &Site) {
         if starts.all(|start| start > 0) { Ok(()) } else { Err("a replica has its first segment".to_string()) }
     })
     .await;
-    within(SETTLING_MAX, "purged records stayed in the bucket", async || {
+    for partition in &site.partitions {
+        let check = async || retention::check_complete(site, &client, partition).await;
+        within(SETTLING_MAX, "retention did not delete the expired records", check).await;
+    }
+    within(SETTLING_MAX, "deleted records stayed in the bucket", async || {
+        bucket::of(&site.url, topic_restore::end_holds);
         bucket::of(&site.url, |it| check_purged(site, it))
     })
     .await;
     within(SETTLING_MAX, "no verify succeeded", async || commands::verify(site, &client, true).await).await;
     for partition in &site.partitions {
-        readers::read_back(&client, partition).await;
+        readers::read_back(site, &client, partition).await;
     }
+    topic_restore::check_at_rest(site, &client).await;
 }
 
 fn check_purged(site: &Site, bucket: &Bucket) -> Result<(), String> {
     let (_, newest) = stored::newest_checkpoint(bucket).ok_or("there is no checkpoint")?;
-    for partition in site.partitions.iter().filter(|partition| partition.kind == Kind::Purged) {
+    for partition in site.partitions.iter().filter(|partition| matches!(partition.kind, Kind::Purged | Kind::Expiring))
+    {
         let (entry, purged) =
             (stored::entry_in(&newest, partition).unwrap_or_default(), partition.ledger.borrow().purged);
         let mut segments = stored::uploaded(bucket, partition);

@@ -1,13 +1,15 @@
 //! The configs and topics of the workload, and its course from the first record to the loss of the cluster.
 
 use super::ledger::Ledger;
+use super::retention::{RETENTIONS, Retention};
 use super::site::{Kind, Partition, Site, URL_CONFIG};
-use super::{load, restore, writer};
+use super::{load, restore, rivalry, writer};
 use crate::clients::client::Client;
 use crate::clients::producer::Producer;
 use crate::machine::process::Death;
 use crate::machine::{self, bucket, trace};
 use crate::plan::shape::{Configs, mostly_first};
+use crate::report;
 use crate::run::{Phase, Run, within};
 use crate::workloads::plain::{ACKS_ALL, IDEMPOTENT, Traffic};
 use highwater_ids::{TopicId, TopicPartition};
@@ -41,11 +43,12 @@ const TOPIC_CONFIGS: &[(&str, &[&str])] = &[
 ];
 
 /// The topics beside the plain topic `tier`. Each is there in a third of the seeds.
-const FURTHER_TOPICS: [(&str, Kind); 5] = [
+const FURTHER_TOPICS: [(&str, Kind); 6] = [
     ("tier-switched", Kind::Plain),
     ("tier-table", Kind::Compacted),
     ("tier-transactions", Kind::Transactional),
     ("tier-purged", Kind::Purged),
+    ("tier-expiring", Kind::Expiring),
     ("tier-repaired", Kind::Repaired),
 ];
 
@@ -74,7 +77,7 @@ pub async fn play(run: Rc<Run>) {
     }
     let traffic = chance.one_in(4).then(|| Traffic::new(&run, "tier-traffic", 2));
     if let Some(traffic) = &traffic {
-        create_topic(&client, &traffic.topic, traffic.partitions, "delete").await;
+        create_topic(&client, &traffic.topic, traffic.partitions, "delete", None).await;
     }
     run.prepared().await;
 
@@ -87,33 +90,48 @@ pub async fn play(run: Rc<Run>) {
     let (under_load, ()) = futures::join!(load::run(&site, run.reaches(Phase::Stopping)), plain_clients);
     load::check_at_rest(&site).await;
 
-    let (restores_synced, under_load) = (chance.one_in(3), under_load.filter(|_| chance.one_in(3)));
-    if !restores_synced && under_load.is_none() {
+    let (ending, under_load) = (chance.between(0, 4), under_load.filter(|_| chance.one_in(4)));
+    if ending > 1 && under_load.is_none() {
         return;
     }
     run.finale().await;
-    let url = lose_cluster(&site);
-    if restores_synced {
-        restore::restore(&site, "restored", &url, true).await;
+    if ending == 0 && run.waiting_for(Phase::Finale) == 1 {
+        rivalry::play(&site, &mut chance).await;
+    } else {
+        let url = lose_cluster(&site);
+        if ending <= 1 {
+            let (restored, slower_operator) = restore::restore(&site, "restored", &url, true).await;
+            restore::go_on(&restored, slower_operator).await;
+            report::count("restores after a sync", 1);
+        }
     }
     if let Some(copy) = under_load {
         bucket::of("s3://records/under-load", |bucket| *bucket = copy);
-        restore::restore(&site, "rescued", "s3://records/under-load", false).await;
+        let (rescued, slower_operator) = restore::restore(&site, "rescued", "s3://records/under-load", false).await;
+        restore::go_on(&rescued, slower_operator).await;
+        report::count("restores from a moment under load", 1);
     }
 }
 
 /// Creates a topic with one partition.
 async fn create_partition(client: &Client, topic: &str, kind: Kind, is_switched: bool) -> Rc<Partition> {
-    create_topic(client, topic, 1, if kind == Kind::Compacted { "compact" } else { "delete" }).await;
+    let retention = (kind == Kind::Expiring).then(|| *client.chance().choose(&RETENTIONS));
+    create_topic(client, topic, 1, if kind == Kind::Compacted { "compact" } else { "delete" }, retention).await;
     let find = async || client.leader(topic, 0).await.map_err(|failure| failure.to_string());
     let leader = within(CREATION_MAX, format_args!("{topic} got no leader"), find).await;
-    let ledger = Ledger::new(format!("{topic}-0"), kind == Kind::Compacted);
+    let ledger = Ledger::new(format!("{topic}-0"), kind == Kind::Compacted, retention);
     Rc::new(Partition::new(topic, TopicPartition::new(TopicId(leader.topic_id), 0), kind, is_switched, ledger))
 }
 
-async fn create_topic(client: &Client, topic: &str, partitions: i32, policy: &str) {
+async fn create_topic(client: &Client, topic: &str, partitions: i32, policy: &str, retention: Option<Retention>) {
     let chosen = TOPIC_CONFIGS.iter().map(|(name, values)| (*name, mostly_first(&mut client.chance(), values)));
-    let configs = Vec::from_iter(chosen.chain([("cleanup.policy", policy)]));
+    let mut configs = Vec::from_iter(chosen.chain([("cleanup.policy", policy)]));
+    let limit = retention.map(Retention::config);
+    if let Some((name, value)) = &limit {
+        // The local retention must not exceed the whole one.
+        configs.retain(|config| *config != ("local.retention.ms", "3000") || *name != "retention.ms");
+        configs.push((name, value));
+    }
     client.create_topic(topic, partitions, &configs).await;
 }
 

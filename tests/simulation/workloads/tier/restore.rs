@@ -1,24 +1,31 @@
 //! Restores a new cluster from a bucket under faults, compares it with the ledgers, and lets clients go on.
 
 use super::commands::{REPEATING_MAX, any_node, call};
-use super::site::{Kind, Partition, Site, URL_CONFIG};
+use super::site::{Site, URL_CONFIG};
 use super::{load, readers, stored, unrest, writer};
 use crate::checks;
 use crate::clients::client::Client;
-use crate::clients::reader::{LATEST, Reader};
 use crate::cluster::Cluster;
-use crate::machine::{self, bucket};
+use crate::machine;
+use crate::machine::bucket::{self, Bucket};
 use crate::plan::shape::Roles;
 use crate::report::{self, fail};
 use crate::run::within;
 use crate::workloads::hold;
+use futures::FutureExt;
 use futures::future::{join_all, select_all};
 use highwater_proto::admin::tier_client::TierClient;
 use highwater_proto::admin::{DescribeTierRequest, RestoreRequest};
 use std::rc::Rc;
 
 /// Restores the newest checkpoint at `url`, which `old` has written. `is_synced` says that it has all records.
-pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
+/// Returns the new site, and the end of a second operator's command.
+pub async fn restore(
+    old: &Site,
+    name: &str,
+    url: &str,
+    is_synced: bool,
+) -> (Rc<Site>, impl Future<Output = ()> + use<>) {
     let (mut chance, mut shape) = (machine::stream(name), old.cluster.shape.clone());
     shape.configs.insert(URL_CONFIG.to_string(), url.to_string());
     if !chance.one_in(4) {
@@ -26,7 +33,7 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
     }
     let cluster = Cluster::start(name, shape);
     checks::ready(&cluster).await;
-    let site = expected_site(old, &cluster);
+    let (site, newest) = (Site::new(&old.run, &cluster, Vec::new()), bucket::of(url, |bucket| newest_number(bucket)));
 
     // The first operator to see the restore complete lets the clients in, while the other's command may still run.
     let operators = (0..chance.between(1, 3) as usize).map(|number| {
@@ -38,27 +45,37 @@ pub async fn restore(old: &Site, name: &str, url: &str, is_synced: bool) {
     let operators = select_all(Vec::from_iter(operators));
     let restoring = async {
         let (_, _, others) = operators.await;
-        compare(&site, is_synced).await;
-        others
+        let restored = expected_site(old, &cluster, newest);
+        compare(&restored, is_synced).await;
+        (restored, join_all(others).map(drop))
     };
-    let (others, ()) = futures::join!(restoring, unrest::disturb(&site, &mut chance));
-    hold::release(&cluster.nodes()[0]).await;
-    futures::join!(join_all(others), load::run(&site, unrest::disturb(&site, &mut chance)));
-    load::check_at_rest(&site).await;
-    checks::agreement(&cluster, false).await;
-    checks::clean_stop(&cluster).await;
-    report::count(if is_synced { "restores after a sync" } else { "restores from a moment under load" }, 1);
+    futures::join!(restoring, unrest::disturb(&site, &mut chance)).0
 }
 
-/// Returns the site that the newest checkpoint describes.
-fn expected_site(old: &Site, cluster: &Rc<Cluster>) -> Rc<Site> {
-    let newest = bucket::of(&cluster.shape.configs[URL_CONFIG], |it| stored::newest_checkpoint(it));
-    let (_, checkpoint) = newest.unwrap_or_else(|| fail("sync not kept", "there is no checkpoint"));
-    let partitions = old.partitions.iter().filter_map(|partition| {
-        let entry = stored::entry_in(&checkpoint, partition)?;
-        let ledger = partition.ledger.borrow().restored(entry.start.0..entry.covered_end().0);
-        Some(Rc::new(Partition { ledger: ledger.into(), ..Partition::clone(partition) }))
+/// Ends the hold, lets clients use the restored cluster under further faults, and stops it.
+pub async fn go_on(site: &Rc<Site>, slower_operator: impl Future<Output = ()>) {
+    let (cluster, mut chance) = (&site.cluster, machine::stream(&format!("life of {}", site.cluster.name)));
+    site.partitions.iter().for_each(|partition| partition.ledger.borrow_mut().is_held = false);
+    hold::release(&cluster.nodes()[0]).await;
+    futures::join!(slower_operator, load::run(site, unrest::disturb(site, &mut chance)));
+    load::check_at_rest(site).await;
+    checks::agreement(cluster, false).await;
+    checks::clean_stop(cluster).await;
+}
+
+fn newest_number(bucket: &Bucket) -> u64 {
+    stored::newest_checkpoint(bucket).and_then(|(name, _)| stored::checkpoint_number(&name)).unwrap_or(0)
+}
+
+/// Returns the site that the restored checkpoint describes. That is the old cluster's last, and not before `newest`.
+fn expected_site(old: &Site, cluster: &Rc<Cluster>, newest: u64) -> Rc<Site> {
+    let checkpoint = bucket::of(&cluster.shape.configs[URL_CONFIG], |bucket| {
+        let written = (newest..).map_while(|number| stored::written_checkpoint(bucket, number));
+        written.take_while(|it| it.supplement.as_ref().is_some_and(|it| it.restored_from.is_none())).last()
     });
+    let checkpoint = checkpoint.unwrap_or_else(|| fail("sync not kept", "there is no checkpoint"));
+    let partitions = old.partitions.iter();
+    let partitions = partitions.filter_map(|it| Some(Rc::new(it.restored(&stored::entry_in(&checkpoint, it)?))));
     let site = Site::new(&old.run, cluster, partitions.collect());
     site.commits.replace(stored::commits_in(&checkpoint, &site.partitions[0]));
     site
@@ -82,13 +99,7 @@ async fn attempt(site: &Site, client: &Client) -> Result<(), String> {
 async fn compare(site: &Site, is_synced: bool) {
     let client = site.client("comparer");
     for partition in &site.partitions {
-        readers::read_back(&client, partition).await;
-        let end = Reader::new(&client, &partition.topic, partition.id.partition, 0).offset_at(LATEST).await;
-        let saved_end = partition.ledger.borrow().acked_end;
-        // The leader appends the marker of a transaction that is open at the tiered end.
-        if end > saved_end + i64::from(partition.kind == Kind::Transactional) {
-            fail("copy differs", format_args!("{} ends at {end}, and its checkpoint at {saved_end}", partition.name()));
-        }
+        readers::read_restored(site, &client, partition).await;
         let round = partition.last_round.take();
         if is_synced && partition.recognises(&round) {
             writer::repeat(&client, partition, &round).await;

@@ -7,6 +7,7 @@ use crate::run::{Needs, Progress, Run};
 use bytes::Bytes;
 use chaos_checker::history::table::Row;
 use highwater_ids::TopicPartition;
+use highwater_metadata::image::tiers::TieredPartition;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -27,6 +28,8 @@ pub struct Site {
     pub commits: RefCell<BTreeMap<String, i64>>,
     /// The claim of the last sync that succeeded.
     pub synced: RefCell<Claim>,
+    /// The restored single topics, each with the groups that had read its source.
+    pub copies: RefCell<Vec<(Partition, Vec<String>)>>,
     pub is_stopping: Cell<bool>,
 }
 
@@ -37,6 +40,8 @@ pub enum Kind {
     Transactional,
     /// The operator deletes old records.
     Purged,
+    /// Retention deletes old records.
+    Expiring,
     /// The operator damages objects, and repairs them.
     Repaired,
 }
@@ -81,8 +86,8 @@ pub struct Claim {
 impl Site {
     pub fn new(run: &Rc<Run>, cluster: &Rc<Cluster>, partitions: Vec<Rc<Partition>>) -> Rc<Site> {
         let (run, cluster, url) = (run.clone(), cluster.clone(), cluster.shape.configs[URL_CONFIG].clone());
-        let (commits, synced, is_stopping) = Default::default();
-        Rc::new(Site { run, cluster, url, partitions, commits, synced, is_stopping })
+        let (commits, synced, copies, is_stopping) = Default::default();
+        Rc::new(Site { run, cluster, url, partitions, commits, synced, copies, is_stopping })
     }
 
     pub fn client(&self, role: impl Display) -> Rc<Client> {
@@ -100,7 +105,7 @@ impl Site {
     pub fn claim(&self) -> Claim {
         let bounds = self.partitions.iter().map(|partition| {
             let ledger = partition.ledger.borrow();
-            (partition.id, (ledger.purged, ledger.acked_end))
+            (partition.id, (ledger.purged.max(ledger.told_start.0), ledger.acked_end))
         });
         Claim { bounds: bounds.collect(), commits: self.commits.borrow().clone() }
     }
@@ -128,7 +133,25 @@ impl Partition {
     /// Whether each replica still knows the batches of a round. A producer is deleted with its records. A topic that is
     /// tiered again reads its producers from its records, of which compaction has removed some.
     pub fn recognises(&self, round: &Round) -> bool {
-        !self.ledger.borrow().may_start_at(round.from + 1) && !(self.kind == Kind::Compacted && self.was_disabled.get())
+        let ledger = self.ledger.borrow();
+        ledger.is_idempotent() && !ledger.may_start_at(round.from + 1) && !self.was_compacted_on_disks()
+    }
+
+    /// Returns the partition as a restore of this entry makes it.
+    pub fn restored(&self, entry: &TieredPartition) -> Partition {
+        let (old, offsets) = (self.ledger.borrow(), entry.start.0..entry.covered_end().0);
+        let mut ledger = old.restored(offsets.clone());
+        if self.was_compacted_on_disks() {
+            // Records that were not uploaded yet have then removed older ones.
+            let required = old.required(offsets.clone());
+            let removed = old.rows.range(offsets).filter(|(offset, _)| required.binary_search(offset).is_err());
+            ledger.given_up.extend(removed.map(|(offset, _)| *offset..offset + 1));
+        }
+        Partition { ledger: ledger.into(), ..self.clone() }
+    }
+
+    fn was_compacted_on_disks(&self) -> bool {
+        self.kind == Kind::Compacted && self.was_disabled.get()
     }
 
     pub fn name(&self) -> String {

@@ -2,7 +2,7 @@
 
 use super::site::Partition;
 use crate::cluster::node::Node;
-use crate::machine::bucket::Bucket;
+use crate::machine::bucket::{Bucket, Effect};
 use crate::machine::disk;
 use crate::report::fail;
 use bytes::Bytes;
@@ -87,6 +87,15 @@ pub fn read_checkpoint(bucket: &Bucket, name: &str) -> Checkpoint {
 
 pub fn newest_checkpoint(bucket: &Bucket) -> Option<(String, Checkpoint)> {
     bucket.below(storage::DIRECTORY).last().map(|(name, _)| (name.clone(), read_checkpoint(bucket, name)))
+}
+
+/// Returns a checkpoint as it was first written, also if it has expired since.
+pub fn written_checkpoint(bucket: &Bucket, number: u64) -> Option<Checkpoint> {
+    let name = storage::name(number);
+    bucket.changes.iter().filter(|change| change.name == name).find_map(|change| match &change.effect {
+        Effect::Written(bytes) => Checkpoint::decode(bytes).ok(),
+        _ => None,
+    })
 }
 
 /// Returns the partition's entry, or `None` if the checkpoint has the topic untiered or not at all.

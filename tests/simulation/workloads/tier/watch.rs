@@ -1,8 +1,8 @@
 //! Looks at the disks and into the bucket while the clients run.
 
-use super::backup;
 use super::site::{Partition, Site};
 use super::stored::{self, LocalStarts};
+use super::{backup, topic_restore};
 use crate::machine;
 use crate::machine::bucket::{self, Bucket};
 use crate::machine::host::Host;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Weak;
 use std::time::Duration;
 
-/// Each new controller replaces its mark, and a cluster on a copy of the bucket its location. They hold no data.
-const REPLACEABLE: [&str; 2] = ["highwater-controller", "highwater-location"];
+/// The controller's mark, the bucket's location and the holds of restores are replaced. They have no data.
+const REPLACEABLE: [&str; 3] = ["highwater-controller", "highwater-location", topic_restore::HOLDS];
 /// A client that has got nowhere for this long waits for something.
 const STALL_MIN: Duration = Duration::from_secs(5);
 
@@ -32,7 +32,7 @@ pub async fn watch(site: &Site) -> Option<Bucket> {
         disks = now;
         let is_whole = backup::check_newest(site, &site.synced.borrow());
         bucket::of(&site.url, |bucket| {
-            if let Some(name) = bucket.replaced.iter().find(|name| !REPLACEABLE.contains(&name.as_str())) {
+            if let Some(name) = bucket.replaced.iter().find(|name| !REPLACEABLE.iter().any(|it| name.starts_with(it))) {
                 fail("object overwritten", name);
             }
             let mut older = Vec::from_iter(bucket.below(storage::DIRECTORY).map(|(name, _)| name));

@@ -20,7 +20,10 @@ const KEYS: u64 = 12;
 /// Writes until the site stops. One round in `repeats_one_in` is sent again.
 pub async fn write(site: &Site, client: &Rc<Client>, partition: &Partition, repeats_one_in: u64) {
     let progress = site.progress(partition, client, Needs::Several);
-    let mut producer = Producer::idempotent(client, &partition.topic, partition.id.partition).await;
+    let mut producer = Producer::new(client, &partition.topic, partition.id.partition);
+    if partition.ledger.borrow().is_idempotent() {
+        producer = Producer::idempotent(client, &partition.topic, partition.id.partition).await;
+    }
     let (pause_max_ms, mut end) = (*client.chance().choose(&[400, 1_000, 2_500]), 0);
     while !site.is_stopping.get() {
         let round = write_round(&mut producer, partition, &mut end).await;
@@ -42,6 +45,7 @@ pub async fn write_round(producer: &mut Producer, partition: &Partition, end: &m
     let count = client.chance().between(1, IN_FLIGHT_MAX as u64 + 1);
     let rows = Vec::from_iter((0..count).map(|_| new_rows(&client, partition, Fate::Committed)));
     let batches = Vec::from_iter(rows.iter().map(|rows| producer.batch(&records_of(rows))));
+    rows.iter().zip(&batches).for_each(|(rows, batch)| partition.ledger.borrow_mut().note_batch(rows, batch.len()));
     partition.ledger.borrow_mut().keys_in_flight = rows.iter().flatten().map(|row| row.key).collect();
     let on_ack = |index: usize, base: i64| {
         if base < *end {
