@@ -2,10 +2,7 @@
 
 use super::handle::GroupState;
 use super::machine::Machine;
-use super::pieces;
-use highwater_metadata::group_change::GroupMember;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::groups::Group;
 use highwater_wire::embedded::{self, CONSUMER};
 use std::collections::BTreeSet;
 
@@ -33,7 +30,6 @@ pub(crate) enum GroupActivity {
 impl GroupActivity {
     pub(crate) fn of(group: &str, state: &GroupState, image: &Image) -> GroupActivity {
         let machine = &state.machine;
-        let stored = image.groups.groups.get(group);
         if machine.is_dead() {
             return GroupActivity::Dead;
         }
@@ -42,10 +38,10 @@ impl GroupActivity {
             return GroupActivity::Live {
                 are_consumers,
                 is_stable: machine.state_name() == "Stable",
-                subscribed: if are_consumers { subscribed(machine, stored.map(|stored| &**stored)) } else { None },
+                subscribed: if are_consumers { subscribed(machine) } else { None },
             };
         }
-        let last = stored.and_then(|stored| stored.history.last());
+        let last = image.groups.groups.get(group).and_then(|stored| stored.history.last());
         // An empty group of another type loses its protocol type when a classic member begins to join.
         if machine.protocol_type().is_empty() && last.is_none() {
             return GroupActivity::Standalone;
@@ -54,9 +50,9 @@ impl GroupActivity {
     }
 }
 
-/// Returns the topics that any member subscribes to, in either protocol. Subscriptions of a classic group come from the
-/// members themselves, so those of an uncommitted generation count too.
-fn subscribed(machine: &Machine, stored: Option<&Group>) -> Option<BTreeSet<String>> {
+/// Returns the topics that any member subscribes to, in either protocol. They come from the members themselves and not
+/// from the image, so a subscription that is not committed yet counts too.
+fn subscribed(machine: &Machine) -> Option<BTreeSet<String>> {
     let mut all = BTreeSet::new();
     match machine {
         Machine::Share(_) | Machine::Dormant(_) => return None,
@@ -66,18 +62,7 @@ fn subscribed(machine: &Machine, stored: Option<&Group>) -> Option<BTreeSet<Stri
             }
         }
         Machine::Streams(group) => all = group.input_topics(),
-        Machine::Consumer(_) => {
-            for member in pieces::joined(stored?).members.values() {
-                match &**member {
-                    GroupMember::Consumer(member) if member.subscribed_regex.as_deref().unwrap_or("").is_empty() => {
-                        all.extend(member.subscribed_topics.iter().cloned());
-                    }
-                    // The topics that a pattern matches are not stored. A classic member in this group is left over
-                    // from a torn write.
-                    _ => return None,
-                }
-            }
-        }
+        Machine::Consumer(group) => all = group.named_topics()?,
     }
     Some(all)
 }

@@ -2,6 +2,7 @@
 
 use super::group::Group;
 use highwater_metadata::group_change::TopicPartitions;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -100,6 +101,18 @@ impl Group {
             assignor: self.assignor.name(),
             members: members.collect(),
         }
+    }
+
+    /// Returns the topics that the members subscribe to; `None` if one of them has a pattern.
+    pub(crate) fn named_topics(&self) -> Option<BTreeSet<String>> {
+        let mut all = BTreeSet::new();
+        for member in self.members.values() {
+            if member.stored.subscribed_regex.as_ref().is_some_and(|pattern| !pattern.is_empty()) {
+                return None;
+            }
+            all.extend(member.stored.subscribed_topics.iter().cloned());
+        }
+        Some(all)
     }
 
     /// Tells whether any member subscribes to the topic, by name or by pattern.

@@ -235,7 +235,7 @@ async fn only_a_former_reader_begins_a_restored_topic_at_its_start() {
 }
 
 #[tokio::test]
-async fn a_classic_member_that_begins_to_join_lets_no_offset_expire_early() {
+async fn a_member_that_begins_to_join_lets_no_offset_expire_early() {
     let stage = Stage::new().await;
     let beat = |epoch| Heartbeat {
         group: "g".into(),
@@ -252,6 +252,14 @@ async fn a_classic_member_that_begins_to_join_lets_no_offset_expire_early() {
     stage.groups.consumer_heartbeat(beat(LEAVE)).await.expect("left");
     let joined = stage.groups.join(Join { member_id_required: true, ..join("a", "") }).await;
     assert!(matches!(joined, Err(GroupError::MemberIdRequired(_))), "{joined:?}");
+    stage.groups.runtime.expire(clock::wall_ms()).await;
+    assert_eq!(stage.fetched(true), Ok(Some(42)));
+
+    // The image lacks this member and its subscription until Raft has committed them.
+    stage.cluster.gate.send_replace(false);
+    let (groups, joining) = (stage.groups.clone(), beat(JOIN));
+    let _waiting = tokio::spawn(async move { groups.consumer_heartbeat(joining).await });
+    until(|| stage.groups.describe_consumer("g").is_ok_and(|group| !group.members.is_empty())).await;
     stage.groups.runtime.expire(clock::wall_ms()).await;
     assert_eq!(stage.fetched(true), Ok(Some(42)));
 }
