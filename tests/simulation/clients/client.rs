@@ -1,5 +1,6 @@
 //! One Kafka client: its view of the cluster, and its connections.
 
+use super::versions::Versions;
 use crate::cluster::Cluster;
 use crate::cluster::node::Port;
 use crate::machine::{self, trace};
@@ -38,7 +39,9 @@ pub enum Failure {
 #[derive(Clone, Copy, Debug)]
 pub struct Leader {
     pub broker: i32,
+    /// −1 for a client that names no epochs.
     pub epoch: i32,
+    /// Nil for a client whose version of Metadata lacks it.
     pub topic_id: Uuid,
 }
 
@@ -52,6 +55,7 @@ pub enum CoordinatorKind {
 pub struct Client {
     pub name: String,
     pub cluster: Rc<Cluster>,
+    pub versions: Versions,
     chance: RefCell<Random>,
     addresses: RefCell<BTreeMap<i32, String>>,
     /// The leaders by topic and partition, with the time at which they were learnt.
@@ -62,9 +66,18 @@ pub struct Client {
 impl Client {
     /// Makes a client. Its name must be unique, because its chance follows from it. Use it in one process only.
     pub fn new(cluster: &Rc<Cluster>, name: impl Display) -> Rc<Client> {
-        let (name, (addresses, leaders, idle)) = (name.to_string(), Default::default());
-        let chance = RefCell::new(machine::stream(&name));
-        Rc::new(Client { name, cluster: cluster.clone(), chance, addresses, leaders, idle })
+        Client::with_versions(cluster, name.to_string(), Versions::recent)
+    }
+
+    /// Makes a client that may know neither leader epochs nor topic ids.
+    pub fn of_any_age(cluster: &Rc<Cluster>, name: impl Display) -> Rc<Client> {
+        Client::with_versions(cluster, name.to_string(), Versions::any)
+    }
+
+    fn with_versions(cluster: &Rc<Cluster>, name: String, draw: impl FnOnce(&mut Random) -> Versions) -> Rc<Client> {
+        let (mut chance, (addresses, leaders, idle)) = (machine::stream(&name), Default::default());
+        let (versions, chance) = (draw(&mut chance), RefCell::new(chance));
+        Rc::new(Client { name, cluster: cluster.clone(), versions, chance, addresses, leaders, idle })
     }
 
     /// Returns the client's chance. Do not keep it over an `await`.
@@ -80,10 +93,14 @@ impl Client {
 
     /// Waits before another attempt. Fails the run if the failure is one that ends a client.
     pub async fn retry_after(&self, failure: Failure, request: impl Display) {
+        self.expect_retriable(failure, request);
+        self.pause(20, 200).await;
+    }
+
+    pub fn expect_retriable(&self, failure: Failure, request: impl Display) {
         if matches!(failure, Failure::Refused(error) if !error.is_retriable()) {
             report::fail("fatal error", format_args!("{} got {failure} for {request}", self.name));
         }
-        self.pause(20, 200).await;
     }
 
     /// Adds a line to the story.
@@ -99,14 +116,17 @@ impl Client {
         if let Some((leader, _)) = known() {
             return Ok(leader);
         }
-        let response = self.call_any(12, &metadata_of_topics([topic]), METADATA_TIMEOUT).await?;
+        // Older versions cannot forbid it, but the simulated brokers create no topics by themselves.
+        let request = metadata_of_topics([topic]).with_allow_auto_topic_creation(self.versions.metadata < 4);
+        let response = self.call_any(self.versions.metadata, &request, METADATA_TIMEOUT).await?;
         let addresses =
             response.brokers.iter().map(|broker| (broker.node_id.0, format!("{}:{}", &*broker.host, broker.port)));
         self.addresses.borrow_mut().extend(addresses);
         for found in &response.topics {
             check(found.error_code)?;
             for led in found.partitions.iter().filter(|led| led.leader_id.0 >= 0) {
-                let leader = Leader { broker: led.leader_id.0, epoch: led.leader_epoch, topic_id: found.topic_id };
+                let epoch = if self.versions.names_epochs { led.leader_epoch } else { -1 };
+                let leader = Leader { broker: led.leader_id.0, epoch, topic_id: found.topic_id };
                 self.leaders.borrow_mut().insert((topic.to_string(), led.partition_index), (leader, machine::now()));
             }
         }
@@ -119,11 +139,18 @@ impl Client {
 
     /// Asks one broker for the coordinator of a group or a transactional id.
     pub async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, Failure> {
-        let request = FindCoordinatorRequest::default().with_key_type(kind as i8).with_key(text(key));
-        let found = self.call_any(3, &request, METADATA_TIMEOUT).await?;
-        check(found.error_code)?;
-        self.addresses.borrow_mut().insert(found.node_id.0, format!("{}:{}", &*found.host, found.port));
-        Ok(found.node_id.0)
+        let (version, request) =
+            (self.versions.find_coordinator, FindCoordinatorRequest::default().with_key_type(kind as i8));
+        let request =
+            if version < 4 { request.with_key(text(key)) } else { request.with_coordinator_keys(vec![text(key)]) };
+        let found = self.call_any(version, &request, METADATA_TIMEOUT).await?;
+        let (code, broker, host, port) = match found.coordinators.first() {
+            Some(found) => (found.error_code, found.node_id.0, &found.host, found.port),
+            None => (found.error_code, found.node_id.0, &found.host, found.port),
+        };
+        check(code)?;
+        self.addresses.borrow_mut().insert(broker, format!("{}:{port}", &**host));
+        Ok(broker)
     }
 
     /// Sends a request to any broker of the cluster, whether it runs or not.
@@ -182,6 +209,16 @@ impl Client {
     /// Closes the idle connections, as the end of a client's process would.
     pub fn disconnect(&self) {
         self.idle.take();
+    }
+
+    /// Gives a connection to a new client. This client's later requests to that broker use newer connections.
+    pub(super) async fn hand_over(&self, broker: i32, name: String) -> Option<Rc<Client>> {
+        let (address, frames) = self.connect(broker).await?;
+        self.idle.borrow_mut().retain(|(other, _)| *other != address);
+        let heir = Client::with_versions(&self.cluster, name, |_| self.versions);
+        heir.addresses.borrow_mut().insert(broker, address.clone());
+        heir.idle.borrow_mut().push((address, frames));
+        Some(heir)
     }
 
     async fn connect(&self, broker: i32) -> Option<(String, FrameReader<Stream>)> {

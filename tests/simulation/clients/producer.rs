@@ -1,22 +1,24 @@
 //! Writes batches to one partition, with up to five in flight, and repeats them until they are acknowledged.
 
 use super::client::{Client, Failure, check};
+use super::slow_proxy::SlowProxy;
+use super::transactional::id::Tenure;
 use crate::report;
 use bytes::Bytes;
-use highwater_client::messages::{text, topic_name};
 use highwater_ids::{ProducerEpoch, ProducerId};
 use highwater_platform::clock;
 use highwater_records::builder::BatchBuilder;
 use highwater_records::compression::Compression;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, TransactionalId};
+use kafka_protocol::messages::InitProducerIdRequest;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// The most batches that a broker remembers of one idempotent producer.
 pub const IN_FLIGHT_MAX: usize = 5;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first version of Produce that may use zstd.
+const WITH_ZSTD: i16 = 7;
 
 /// A record's key and value.
 pub type NewRecord = (Option<Vec<u8>>, Option<Vec<u8>>);
@@ -33,12 +35,16 @@ pub struct Producer {
     pub next_sequence: i32,
     /// The version of Produce. From 12 on, a batch adds its partition to the transaction (KIP-890).
     pub version: i16,
+    /// Delivers copies of the producer's requests late. Only an idempotent producer can afford that.
+    pub proxy: Option<Rc<SlowProxy>>,
+    /// Judges the refusals of a producer that [`Producer::transactional`] has made.
+    pub tenure: Option<Rc<Tenure>>,
 }
 
 impl Producer {
     /// Returns a producer with `acks=all` and without idempotence.
     pub fn new(client: &Rc<Client>, topic: &str, partition: i32) -> Producer {
-        let (client, topic) = (client.clone(), topic.to_string());
+        let (client, topic, version) = (client.clone(), topic.to_string(), client.versions.produce);
         Producer {
             client,
             topic,
@@ -47,7 +53,9 @@ impl Producer {
             identity: None,
             transactional_id: None,
             next_sequence: 0,
-            version: 11,
+            version,
+            proxy: None,
+            tenure: None,
         }
     }
 
@@ -55,7 +63,7 @@ impl Producer {
     pub async fn idempotent(client: &Rc<Client>, topic: &str, partition: i32) -> Producer {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         loop {
-            let response = client.call_any(4, &request, REQUEST_TIMEOUT).await;
+            let response = client.call_any(client.versions.init_producer_id, &request, REQUEST_TIMEOUT).await;
             match response
                 .and_then(|given| check(given.error_code).map(|()| (given.producer_id.0, given.producer_epoch)))
             {
@@ -78,11 +86,13 @@ impl Producer {
 
     /// Encodes the next batch from the `count` records that `fill` appends.
     pub fn batch_with(&mut self, count: usize, fill: impl FnOnce(&mut BatchBuilder)) -> Bytes {
-        let codec = if self.client.chance().one_in(8) { Compression::Snappy } else { Compression::None };
+        let codecs = &Compression::ALL[..if self.version >= WITH_ZSTD { 5 } else { 4 }];
+        let is_compressed = self.client.chance().one_in(6);
+        let codec = if is_compressed { *self.client.chance().choose(codecs) } else { Compression::None };
         let mut batch = BatchBuilder::new().compression(codec);
         if let Some((id, epoch)) = self.identity {
             batch = batch.producer(ProducerId(id), ProducerEpoch(epoch), self.next_sequence);
-            self.next_sequence += count as i32;
+            self.next_sequence = self.next_sequence.wrapping_add(count as i32) & i32::MAX;
         }
         if self.transactional_id.is_some() {
             batch = batch.transactional();
@@ -121,37 +131,5 @@ impl Producer {
                 done += 1;
             }
         }
-    }
-
-    /// Sends the batches once, on one connection. Returns the base offset or the failure of each.
-    pub async fn attempt(&self, batches: &[Bytes]) -> Vec<Result<i64, Failure>> {
-        let leader = match self.client.leader(&self.topic, self.partition).await {
-            Ok(leader) => leader,
-            Err(failure) => return vec![Err(failure); batches.len()],
-        };
-        let requests = Vec::from_iter(batches.iter().map(|batch| self.request(batch)));
-        let responses = self.client.pipeline(leader.broker, self.version, &requests, 2 * REQUEST_TIMEOUT).await;
-        let outcomes = responses.iter().map(|response| {
-            let written = &response.responses[0].partition_responses[0];
-            match check(written.error_code) {
-                Err(Failure::Refused(ResponseError::DuplicateSequenceNumber)) => Ok(-1),
-                outcome => outcome.map(|()| written.base_offset),
-            }
-        });
-        let outcomes = Vec::from_iter(outcomes.chain(std::iter::repeat(Err(Failure::NoResponse))).take(batches.len()));
-        if outcomes.iter().any(Result::is_err) {
-            self.client.forget_leader(&self.topic, self.partition);
-        }
-        outcomes
-    }
-
-    fn request(&self, batch: &Bytes) -> ProduceRequest {
-        let partition = PartitionProduceData::default().with_index(self.partition).with_records(Some(batch.clone()));
-        let topic = TopicProduceData::default().with_name(topic_name(&self.topic)).with_partition_data(vec![partition]);
-        ProduceRequest::default()
-            .with_transactional_id(self.transactional_id.as_deref().map(|id| TransactionalId(text(id))))
-            .with_acks(self.acks)
-            .with_timeout_ms(REQUEST_TIMEOUT.as_millis() as i32)
-            .with_topic_data(vec![topic])
     }
 }

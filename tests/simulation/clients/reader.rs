@@ -1,37 +1,22 @@
-//! Reads one partition, and checks each response against the invariants 2, 4 and 7.
+//! Reads one partition, without a fetch session.
 
+use super::batches::{self, Stamp};
 use super::client::{Client, Failure, Leader, check};
+use super::log_questions::Question;
 use crate::report;
-use bytes::Bytes;
-use highwater_client::messages::{fetch_one, fetch_topic, fetched_one, text, topic_name};
-use highwater_records::batch;
-use highwater_records::control::{self, Outcome};
-use highwater_records::record::Records;
+use highwater_client::messages::{fetch_one, fetch_topic, text};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-const FETCH_VERSION: i16 = 13;
+pub use super::batches::Record;
+pub use super::log_questions::{EARLIEST, LATEST};
+
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const STUCK_FETCHES: u32 = 25;
-const DECOMPRESSED_MAX: usize = 16 << 20;
-/// The timestamps by which ListOffsets asks for the ends of a log.
-pub const EARLIEST: i64 = -2;
-pub const LATEST: i64 = -1;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
-    pub offset: i64,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-}
 
 pub struct Reader {
     pub client: Rc<Client>,
@@ -43,6 +28,11 @@ pub struct Reader {
     pub bytes_max: i32,
     /// With a rack, the reader follows the leader's advice to read from a follower.
     pub rack: Option<String>,
+    /// Whether the log never loses a record that was committed. The reader then validates its position with each new
+    /// leader (KIP-320), and no replica may call it out of range.
+    pub is_log_whole: bool,
+    /// The newest leader epoch that the reader has met. No record below the position has a later one.
+    newest_epoch: i32,
     follower: Option<i32>,
     /// The leader of the last response, and its high watermark.
     seen: Option<(Leader, i64)>,
@@ -61,6 +51,8 @@ impl Reader {
             is_read_committed: false,
             bytes_max,
             rack: None,
+            is_log_whole: false,
+            newest_epoch: -1,
             follower: None,
             seen: None,
             standing: (position, 0),
@@ -69,7 +61,11 @@ impl Reader {
 
     /// Fetches once, and pauses after a failure. Fails the run if the position is not in the log.
     pub async fn poll(&mut self) -> Vec<Record> {
-        match self.attempt().await {
+        self.poll_stamped().await.into_iter().map(|(record, _)| record).collect()
+    }
+
+    pub async fn poll_stamped(&mut self) -> Vec<(Record, Stamp)> {
+        match self.attempt_stamped().await {
             Ok(records) => return records,
             Err(Failure::Refused(ResponseError::OffsetOutOfRange)) => self.fail("position lost", "OFFSET_OUT_OF_RANGE"),
             Err(failure) => self.client.retry_after(failure, self.request_name("Fetch")).await,
@@ -99,53 +95,77 @@ impl Reader {
 
     pub async fn attempt_offset_at(&self, timestamp: i64) -> Result<i64, Failure> {
         let leader = self.client.leader(&self.topic, self.partition).await?;
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(self.partition)
-            .with_current_leader_epoch(leader.epoch)
-            .with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(&self.topic)).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_isolation_level(self.is_read_committed.into())
-            .with_topics(vec![topic]);
-        let response = self.client.call(leader.broker, 7, &request, REQUEST_TIMEOUT).await;
-        let found = response.map(|response| response.topics[0].partitions[0].clone());
-        let offset = found.and_then(|found| check(found.error_code).map(|()| found.offset));
-        offset.inspect_err(|_| self.client.forget_leader(&self.topic, self.partition))
+        let question = [self.question(leader, timestamp)];
+        let found = self.client.list_offsets(leader.broker, self.is_read_committed, &question).await[0];
+        found.map(|found| found.offset).inspect_err(|_| self.client.forget_leader(&self.topic, self.partition))
     }
 
     /// Fetches once, and moves the position behind the batches that came.
     pub async fn attempt(&mut self) -> Result<Vec<Record>, Failure> {
+        Ok(self.attempt_stamped().await?.into_iter().map(|(record, _)| record).collect())
+    }
+
+    async fn attempt_stamped(&mut self) -> Result<Vec<(Record, Stamp)>, Failure> {
         let leader = self.client.leader(&self.topic, self.partition).await?;
+        self.validate(leader).await.inspect_err(|_| self.client.forget_leader(&self.topic, self.partition))?;
         // A follower may be cut off and far behind, so the reader returns to the leader now and then.
         let follower = self.follower.take().filter(|_| !self.client.chance().one_in(10));
         let broker = follower.unwrap_or(leader.broker);
         let fetched = self.fetch(broker, leader).await;
-        self.tell_if_stuck(broker, &fetched);
-        let data = match fetched {
-            Ok(data) => data,
-            Err(Failure::Refused(ResponseError::OffsetOutOfRange)) if follower.is_some() => return Ok(Vec::new()),
-            Err(failure) => {
-                self.client.forget_leader(&self.topic, self.partition);
-                return Err(failure);
-            }
-        };
-        self.follower = follower.or(Some(data.preferred_read_replica.0).filter(|broker| *broker >= 0));
-        let PartitionData { log_start_offset: start, last_stable_offset: stable, high_watermark, .. } = data;
-        if !(start <= stable && stable <= high_watermark) {
-            self.fail(
-                "offsets out of order",
-                format_args!("start {start}, stable {stable}, high watermark {high_watermark}"),
-            );
-        }
-        if follower.is_none()
-            && let Some((before, higher)) = self.seen.replace((leader, high_watermark))
-            && (before.topic_id, before.epoch) == (leader.topic_id, leader.epoch)
-            && higher > high_watermark
+        if let Ok(data) = &fetched
+            && follower.is_some()
+            && check(data.error_code) == Err(Failure::Refused(ResponseError::OffsetOutOfRange))
         {
-            self.fail("high watermark fell", format_args!("{high_watermark} after {higher} in epoch {}", leader.epoch));
+            self.excuse_follower(broker, data);
+            return Ok(Vec::new());
         }
-        Ok(self.decode(&data))
+        let fetched = fetched.and_then(|data| check(data.error_code).map(|()| data));
+        self.tell_if_stuck(broker, &fetched);
+        let data = fetched.inspect_err(|_| self.client.forget_leader(&self.topic, self.partition))?;
+
+        self.follower = follower.or(Some(data.preferred_read_replica.0).filter(|broker| *broker >= 0));
+        if follower.is_none()
+            && leader.epoch >= 0
+            && let Some((before, higher)) = self.seen.replace((leader, data.high_watermark))
+            && (before.topic_id, before.epoch) == (leader.topic_id, leader.epoch)
+            && higher > data.high_watermark
+        {
+            let got = format_args!("{} after {higher} in epoch {}", data.high_watermark, leader.epoch);
+            self.fail("high watermark fell", got);
+        }
+        let (mut position, name) = (self.position, || format!("{}'s {}", self.client.name, self.request_name("Fetch")));
+        let records = batches::decode(&data, &mut position, self.is_read_committed, &name);
+        self.position = position;
+        Ok(records)
+    }
+
+    /// Asks a new leader whether its log has the records up to the position.
+    async fn validate(&mut self, leader: Leader) -> Result<(), Failure> {
+        if self.is_log_whole && (0..leader.epoch).contains(&self.newest_epoch) {
+            let question = [self.question(leader, self.newest_epoch.into())];
+            let end = self.client.find_epoch_ends(leader.broker, &question).await[0]?;
+            if end.offset < self.position {
+                self.fail("log truncated", format_args!("{end:?} for {question:?} from broker {}", leader.broker));
+            }
+            report::count("positions validated", 1);
+        }
+        self.newest_epoch = self.newest_epoch.max(leader.epoch);
+        Ok(())
+    }
+
+    /// Each replica deletes the head of its log at its own time, so a follower may lack records that the leader has.
+    /// Its refusal must name a log start above the position. The reader then returns to the leader, as in Kafka.
+    fn excuse_follower(&self, broker: i32, data: &PartitionData) {
+        if self.is_log_whole || data.log_start_offset <= self.position {
+            let got =
+                format_args!("OFFSET_OUT_OF_RANGE from follower {broker}, which starts at {}", data.log_start_offset);
+            self.fail("position lost", got);
+        }
+        report::excuse("a follower has deleted the records");
+    }
+
+    fn question(&self, leader: Leader, wanted: i64) -> Question<'_> {
+        Question { topic: &self.topic, partition: self.partition, leader_epoch: leader.epoch, wanted }
     }
 
     /// Adds the response to the story now and then while the position does not move.
@@ -167,54 +187,14 @@ impl Reader {
             .with_partition(self.partition)
             .with_current_leader_epoch(leader.epoch)
             .with_fetch_offset(self.position);
-        let request = fetch_one(fetch_topic(FETCH_VERSION, &self.topic, leader.topic_id), partition, self.bytes_max)
+        let version = self.client.versions.fetch;
+        let request = fetch_one(fetch_topic(version, &self.topic, leader.topic_id), partition, self.bytes_max)
             .with_isolation_level(self.is_read_committed.into())
             .with_rack_id(text(self.rack.as_deref().unwrap_or_default()));
-        let (code, data) = fetched_one(self.client.call(broker, FETCH_VERSION, &request, REQUEST_TIMEOUT).await?);
-        check(code)?;
+        let response = self.client.call(broker, version, &request, REQUEST_TIMEOUT).await?;
+        check(response.error_code)?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         Ok(data.unwrap_or_else(|| self.fail("malformed response", "no partition")))
-    }
-
-    fn decode(&mut self, data: &PartitionData) -> Vec<Record> {
-        let bytes: &[u8] = data.records.as_ref().map_or(&[], Bytes::as_ref);
-        let listed =
-            data.aborted_transactions.iter().flatten().map(|aborted| (aborted.first_offset, aborted.producer_id.0));
-        let (mut listed, mut aborted, mut records) = (BTreeSet::from_iter(listed), BTreeSet::new(), Vec::new());
-        // The last batch may be cut short.
-        for found in batch::batches(bytes).map_while(Result::ok) {
-            let (header, bytes, producer) = (found.header, found.of(bytes), found.header.producer_id.0);
-            let (base, end) = (header.base_offset.0, header.end_offset().0);
-            if end > data.high_watermark {
-                self.fail(
-                    "read above the high watermark",
-                    format_args!("a batch up to {end}, above {}", data.high_watermark),
-                );
-            }
-            let opened =
-                Records::open(bytes, DECOMPRESSED_MAX).ok().filter(|_| batch::compute_crc(bytes) == header.crc);
-            let Some(opened) = opened else { self.fail("corrupt", format_args!("a damaged batch at offset {base}")) };
-            while let Some((_, producer)) = listed.first().copied().filter(|(first, _)| *first < end) {
-                aborted.insert(producer);
-                listed.pop_first();
-            }
-            if header.is_control() {
-                if control::marker_in(&header, bytes).is_some_and(|marker| marker.outcome == Outcome::Abort) {
-                    aborted.remove(&producer);
-                }
-            } else if !(self.is_read_committed && header.is_transactional() && aborted.contains(&producer)) {
-                for record in opened.iter() {
-                    let Ok(record) = record else {
-                        self.fail("corrupt", format_args!("a damaged record at offset {base}"))
-                    };
-                    let headers = record.headers().map(|(name, value)| (name.into(), value.map(Vec::from))).collect();
-                    let (offset, key, value) =
-                        (record.offset.0, record.key.map(Vec::from), record.value.map(Vec::from));
-                    records.extend((offset >= self.position).then_some(Record { offset, key, value, headers }));
-                }
-            }
-            self.position = self.position.max(end);
-        }
-        records
     }
 
     fn request_name(&self, api: &str) -> String {

@@ -104,6 +104,7 @@ impl Plan {
             faults = fault::few_and_long(&mut chance, faults);
         }
         let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
+        let shape = shape.with_expiry(&mut chance, &workloads);
         Plan { seed, seconds, bug: choices.bug.clone(), workloads, reaches: Vec::new(), shape, lasting, faults }
     }
 

@@ -118,6 +118,18 @@ impl Shape {
         }
     }
 
+    /// Lets producers and transactional ids expire within seconds in some runs, if all workloads expect that.
+    pub(super) fn with_expiry(mut self, chance: &mut Random, workloads: &[String]) -> Shape {
+        if workloads.iter().all(|name| name == "plain" || name == "transactions") {
+            for name in ["producer.id.expiration.ms", "transactional.id.expiration.ms"] {
+                if chance.one_in(7) {
+                    self.configs.insert(name.into(), chance.choose(&[2_000, 5_000]).to_string());
+                }
+            }
+        }
+        self
+    }
+
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let brokers = self.nodes.iter().filter(|roles| **roles != Roles::Controller).count();
         ensure!(

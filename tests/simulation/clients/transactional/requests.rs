@@ -1,6 +1,9 @@
 //! The requests to the coordinators of transactions and groups.
 
+use super::strays::Stray;
 use crate::clients::client::{Client, CoordinatorKind, Failure, check};
+use crate::clients::slow_proxy::{Delay, LateRequests, Role, SlowProxy};
+use crate::machine;
 use highwater_client::messages::{text, topic_name};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -32,11 +35,12 @@ pub enum Protocol {
 pub(super) struct Reply<T> {
     pub outcome: Result<T, ResponseError>,
     pub retries: u32,
-    /// The attempts that got no response, and may still arrive.
-    pub unanswered: u32,
+    /// The attempts that got no response, and the copies that the proxy took.
+    pub strays: Vec<Stray>,
 }
 
 /// The way to the coordinator of one key. Calls come one after another, so it has one connection to each broker.
+#[derive(Clone)]
 pub(super) struct Coordinator {
     client: Rc<Client>,
     kind: CoordinatorKind,
@@ -44,12 +48,27 @@ pub(super) struct Coordinator {
     broker: Cell<Option<i32>>,
     /// Brokers wait for up to five seconds, so some requests are still at work when the client gives up on them.
     patience: Duration,
+    proxy: Option<Rc<SlowProxy>>,
+    /// If set, only the proxy sends the request, and the caller gets REQUEST_TIMED_OUT at once.
+    abandons_with: Option<Delay>,
 }
 
 impl Coordinator {
-    pub fn new(client: &Rc<Client>, kind: CoordinatorKind, key: &str) -> Coordinator {
+    pub fn new(client: &Rc<Client>, kind: CoordinatorKind, key: &str, proxy: Option<Rc<SlowProxy>>) -> Coordinator {
         let patience = Duration::from_millis(*client.chance().choose(&[700, 2_500, 6_000]));
-        Coordinator { client: client.clone(), kind, key: key.into(), broker: Cell::new(None), patience }
+        Coordinator {
+            client: client.clone(),
+            kind,
+            key: key.into(),
+            broker: Cell::new(None),
+            patience,
+            proxy,
+            abandons_with: None,
+        }
+    }
+
+    pub fn abandoning(&self, delay: Delay) -> Coordinator {
+        Coordinator { abandons_with: Some(delay), ..self.clone() }
     }
 
     /// Asks for a new epoch. Without `caller` that fences all other producers of the id.
@@ -60,7 +79,8 @@ impl Coordinator {
             .with_transaction_timeout_ms(timeout.as_millis() as i32)
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
-        self.call(5, &request, |given| (given.error_code, (given.producer_id.0, given.producer_epoch))).await
+        let version = self.client.versions.init_producer_id.max(if caller.is_some() { 3 } else { 0 });
+        self.call(version, &request, |given| (given.error_code, (given.producer_id.0, given.producer_epoch))).await
     }
 
     pub async fn add_partitions(&self, (id, epoch): Identity, topic: &str, partitions: Vec<i32>) -> Reply<()> {
@@ -70,7 +90,7 @@ impl Coordinator {
             .with_v3_and_below_producer_id(id.into())
             .with_v3_and_below_producer_epoch(epoch)
             .with_v3_and_below_topics(vec![topic]);
-        self.call(3, &request, |added| {
+        self.call(self.client.versions.add_partitions_to_txn, &request, |added| {
             let results = added.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
             (results.map(|result| result.partition_error_code).find(|code| *code != 0).unwrap_or(0), ())
         })
@@ -83,7 +103,7 @@ impl Coordinator {
             .with_producer_id(id.into())
             .with_producer_epoch(epoch)
             .with_group_id(text(group).into());
-        self.call(3, &request, |added| (added.error_code, ())).await
+        self.call(self.client.versions.add_offsets_to_txn, &request, |added| (added.error_code, ())).await
     }
 
     /// Returns the identity with which the producer goes on.
@@ -94,7 +114,9 @@ impl Coordinator {
             .with_producer_epoch(epoch)
             .with_committed(commits);
         match protocol {
-            Protocol::Classic => self.call(4, &request, |ended| (ended.error_code, (id, epoch))).await,
+            Protocol::Classic => {
+                self.call(self.client.versions.end_txn, &request, |ended| (ended.error_code, (id, epoch))).await
+            }
             Protocol::Kip890 => {
                 self.call(5, &request, |next| (next.error_code, (next.producer_id.0, next.producer_epoch))).await
             }
@@ -120,7 +142,7 @@ impl Coordinator {
             .with_producer_id(id.into())
             .with_producer_epoch(epoch)
             .with_topics(vec![topic]);
-        let version = if protocol == Protocol::Kip890 { 5 } else { 4 };
+        let version = if protocol == Protocol::Kip890 { 5 } else { self.client.versions.txn_offset_commit };
         self.call(version, &request, |committed| (committed.topics[0].partitions[0].error_code, ())).await
     }
 
@@ -140,24 +162,61 @@ impl Coordinator {
     }
 
     /// Repeats a request until it succeeds or is refused for good. `read` returns the error code and the result.
-    async fn call<R: Request, T>(&self, version: i16, request: &R, read: impl Fn(R::Response) -> (i16, T)) -> Reply<T> {
+    async fn call<R: Request + Clone + 'static, T>(
+        &self,
+        version: i16,
+        request: &R,
+        read: impl Fn(R::Response) -> (i16, T),
+    ) -> Reply<T> {
         use ResponseError::{ConcurrentTransactions, CoordinatorNotAvailable, NotCoordinator};
-        let (mut retries, mut unanswered) = (0, 0);
+        let (mut retries, mut strays) = (0, Vec::new());
+        if let Some(delay) = self.abandons_with {
+            strays.extend(self.leave_to_proxy(self.find().await, version, request, delay).await);
+            return Reply { outcome: Err(ResponseError::RequestTimedOut), retries, strays };
+        }
         loop {
-            let response = self.client.call(self.find().await, version, request, self.patience).await.map(&read);
+            let broker = self.find().await;
+            if let Some(proxy) = &self.proxy
+                && let Some(delay) = proxy.step().await
+            {
+                strays.extend(self.leave_to_proxy(broker, version, request, delay).await);
+            }
+            // A slow cluster needs more time for each attempt.
+            let patience = self.patience + Duration::from_millis(200) * strays.len().min(25) as u32;
+            let response = self.client.call(broker, version, request, patience).await.map(&read);
             match response.and_then(|(code, result)| check(code).map(|()| result)) {
-                Ok(result) => return Reply { outcome: Ok(result), retries, unanswered },
+                Ok(result) => return Reply { outcome: Ok(result), retries, strays },
                 Err(Failure::NoResponse) => {
-                    unanswered += 1;
+                    strays.push(Stray::default());
                     self.broker.set(None);
                 }
                 Err(Failure::Refused(NotCoordinator | CoordinatorNotAvailable)) => self.broker.set(None),
                 Err(Failure::Refused(error)) if error.is_retriable() || error == ConcurrentTransactions => {}
-                Err(Failure::Refused(error)) => return Reply { outcome: Err(error), retries, unanswered },
+                Err(Failure::Refused(error)) => return Reply { outcome: Err(error), retries, strays },
             }
             retries += 1;
             self.client.pause(20, 200).await;
         }
+    }
+
+    async fn leave_to_proxy<R: Request + Clone + 'static>(
+        &self,
+        broker: i32,
+        version: i16,
+        request: &R,
+        delay: Delay,
+    ) -> Option<Stray> {
+        // Only its older connection tells a classic EndTxn from that of the next transaction, so it stays there.
+        let is_classic_end = R::KEY == EndTxnRequest::KEY && version < 5;
+        let role = (!is_classic_end).then(|| Role::Coordinator(self.kind, self.key.clone()));
+        let (late, stray) =
+            (LateRequests { broker, role, version, requests: vec![request.clone()], delay }, Stray::default());
+        let own = stray.clone();
+        self.proxy
+            .as_ref()?
+            .hold(&self.client, late, move |responses| own.set(responses.first().map(|_| machine::now())))
+            .await;
+        Some(stray)
     }
 
     async fn find(&self) -> i32 {

@@ -1,13 +1,12 @@
 //! The course of the workload, and its judgement.
 
 use super::shared::{Shared, TOPIC, group_of};
-use super::{readers, worker};
+use super::{expiry, judgement, readers, worker};
 use crate::clients::client::Client;
 use crate::clients::transactional::stable_offset;
 use crate::plan::shape::Configs;
 use crate::run::Run;
 use crate::{machine, report};
-use chaos_checker::checker;
 use chaos_checker::history::{History, Place, PlaceName};
 use futures::future::join_all;
 use highwater_proto::admin::FindHangingRequest;
@@ -16,8 +15,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How often the history is judged while the faults go on, so that the story of a failure shows its cause.
-const JUDGEMENT_INTERVAL: Duration = Duration::from_secs(1);
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn configure(configs: &mut Configs) {
@@ -25,6 +22,7 @@ pub fn configure(configs: &mut Configs) {
         ("highwater.transaction.hanging.check.interval.ms", "2000"),
         ("log.cleaner.backoff.ms", "300"),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200"),
+        ("transaction.remove.expired.transaction.cleanup.interval.ms", "400"),
         ("transaction.state.log.segment.bytes", "2048"),
     ] {
         configs.entry(name.into()).or_insert(value.into());
@@ -34,7 +32,8 @@ pub fn configure(configs: &mut Configs) {
 pub async fn play(run: Rc<Run>) {
     let mut chance = machine::stream("transactions");
     let workers = chance.between(2, 4) as i32;
-    let partitions = workers + chance.between(0, 2) as i32;
+    // With more partitions than brokers, one request often has several for the same leader.
+    let partitions = workers + chance.choose(&[0, 1, 3]);
     let places = (0..partitions).map(|partition| PlaceName { topic: TOPIC.into(), partition, page_cache: false });
     let shared = Rc::new(Shared {
         run: run.clone(),
@@ -42,6 +41,8 @@ pub async fn play(run: Rc<Run>) {
         timeout: Duration::from_millis(*chance.choose(&[1_500, 4_000, 8_000])),
         history: RefCell::new(History { places: places.collect(), ..History::default() }),
         values_sent: Cell::new(0),
+        exposed: RefCell::default(),
+        ids: RefCell::default(),
     });
     let client = Client::new(&run.cluster, "txn-checker");
     client.create_topic(TOPIC, partitions, &[]).await;
@@ -50,7 +51,8 @@ pub async fn play(run: Rc<Run>) {
     futures::join!(
         join_all((0..workers).map(|number| worker::work(&shared, number))),
         join_all([true, false].map(|is_read_committed| readers::follow(&shared, is_read_committed))),
-        judge_until_stopped(&shared),
+        readers::follow_in_sessions(&shared),
+        judgement::repeat_until_stopped(&shared),
         search_until_stopped(&run, &client),
     );
 
@@ -60,19 +62,11 @@ pub async fn play(run: Rc<Run>) {
         shared.history.borrow_mut().transactions.offsets.insert(partition as Place, offset);
     }
     shared.history.borrow_mut().transactions.is_complete = true;
-    let [committed, aborted, unknown] = report::judge(&shared.history.borrow()).transactions;
+    let [committed, aborted, unknown] = judgement::judge(&shared).transactions;
     report::count("transactions committed", committed);
     report::count("transactions aborted", aborted);
     report::count("transactions with an unknown end", unknown);
-}
-
-async fn judge_until_stopped(shared: &Shared) {
-    while !shared.run.is_stopping() {
-        machine::sleep(JUDGEMENT_INTERVAL).await;
-        if let Some(anomaly) = checker::check_so_far(shared.history.borrow().clone()).anomalies.first() {
-            report::fail(anomaly.kind.name(), &anomaly.evidence);
-        }
-    }
+    expiry::await_all(&shared, &client).await;
 }
 
 /// Runs `highwater txn find-hanging` again and again. Clients cannot make a transaction hang, so any finding is wrong.

@@ -2,7 +2,8 @@
 
 use super::shared::{PROGRESS_MAX, Shared, TOPIC};
 use crate::clients::client::Client;
-use crate::clients::reader::{LATEST, Reader};
+use crate::clients::reader::{LATEST, Reader, Record};
+use crate::clients::session::SessionReader;
 use crate::run::Needs;
 use crate::workloads::plain::read_of;
 use crate::{machine, report};
@@ -18,12 +19,31 @@ const ENDING_MAX: Duration = Duration::from_secs(15);
 
 /// Reads all partitions from their beginning, until the run stops.
 pub async fn follow(shared: &Rc<Shared>, is_read_committed: bool) {
-    let (own, client) = (shared.clone(), Client::new(&shared.run.cluster, name_of(is_read_committed)));
+    let (own, client) = (shared.clone(), Client::of_any_age(&shared.run.cluster, name_of(is_read_committed)));
     readers_of(shared, is_read_committed).live.name.clone_from(&client.name);
     let follow_all = async move {
         join_all((0..own.partitions).map(|partition| follow_one(&own, &client, partition, is_read_committed))).await;
     };
     shared.run.spawn_client(is_read_committed.into(), follow_all).await;
+}
+
+/// In half of the runs, reads the committed records of all partitions in fetch sessions, until the run stops.
+pub async fn follow_in_sessions(shared: &Rc<Shared>) {
+    let (own, client) = (shared.clone(), Client::of_any_age(&shared.run.cluster, "txn-sessions"));
+    if client.chance().one_in(2) {
+        return;
+    }
+    readers_of(shared, true).others.push(history::Reader { name: client.name.clone(), ..Default::default() });
+    let follow_all = async move {
+        let mut reader = SessionReader::new(&client, (0..own.partitions).map(|at| (TOPIC.into(), at)).collect(), true);
+        let note = |place: usize, record: Record| {
+            readers_of(&own, true).others[0].reads.push(read_of(place as Place, &record))
+        };
+        while !own.run.is_stopping() {
+            reader.visit(|| own.run.is_stopping(), note).await;
+        }
+    };
+    shared.run.spawn_client(0, follow_all).await;
 }
 
 async fn follow_one(shared: &Shared, client: &Rc<Client>, partition: i32, is_read_committed: bool) {
@@ -33,7 +53,7 @@ async fn follow_one(shared: &Shared, client: &Rc<Client>, partition: i32, is_rea
         PROGRESS_MAX,
     );
     let mut reader = Reader::new(client, TOPIC, partition, 0);
-    reader.is_read_committed = is_read_committed;
+    (reader.is_read_committed, reader.is_log_whole) = (is_read_committed, true);
     reader.rack = client.chance().choose(&client.cluster.brokers()).rack.clone();
     reader.bytes_max = *client.chance().choose(&[1 << 20, 2_000]);
     while !shared.run.is_stopping() {

@@ -1,8 +1,10 @@
 //! The state that all clients of the workload share.
 
+use crate::clients::transactional::TransactionalId;
 use crate::run::Run;
 use chaos_checker::history::History;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,6 +20,10 @@ pub struct Shared {
     pub timeout: Duration,
     pub history: RefCell<History>,
     pub values_sent: Cell<u64>,
+    /// The transactions that a late EndTxn may end, by their places in the history, with their ids and beginnings.
+    pub exposed: RefCell<BTreeMap<usize, (Rc<TransactionalId>, Duration)>>,
+    /// All ids, each with the time at which its last producer started.
+    pub ids: RefCell<BTreeMap<String, Duration>>,
 }
 
 /// Returns the group of the worker that consumes a partition. The first two workers share one.

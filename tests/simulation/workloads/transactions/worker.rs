@@ -1,8 +1,9 @@
 //! A worker consumes one partition, with one producer after another.
 
+use super::expiry;
 use super::shared::{PROGRESS_MAX, Shared, TOPIC, group_of};
 use super::transaction::{Ending, Transaction};
-use crate::clients::transactional::{Protocol, TransactionalId, TransactionalProducer, stable_offset};
+use crate::clients::transactional::{TransactionalId, TransactionalProducer, stable_offset};
 use crate::run::{Needs, Phase, Progress};
 use crate::{machine, report};
 use futures::future::{Either, join_all, select};
@@ -34,13 +35,14 @@ pub async fn work(shared: &Rc<Shared>, partition: i32) {
     let life_ms_max = *chance.choose(&[4_000, 15_000, 60_000]);
     for count in 1.. {
         // An id changes its protocol when its application is upgraded or rolled back.
-        let protocol = *chance.choose(&[Protocol::Classic, Protocol::Kip890]);
+        let protocol = *chance.choose(expiry::protocols(shared));
+        shared.ids.borrow_mut().insert(id.name.clone(), machine::now());
         let (own, own_id, progress, (on_start, started)) =
             (shared.clone(), id.clone(), progress.clone(), oneshot::channel());
         let mut exit = Box::pin(run.spawn_client(count + partition as usize, async move {
-            let producer = TransactionalProducer::start(&own.run.cluster, &own_id, protocol, TOPIC).await;
+            let producer = TransactionalProducer::start_impolite(&own.run.cluster, &own_id, protocol, TOPIC).await;
             let _ = on_start.send(());
-            produce(&own, &producer, partition, &progress).await
+            produce(&own, &own_id, &producer, partition, &progress).await
         }));
         let _ = started.await;
 
@@ -63,7 +65,13 @@ pub async fn work(shared: &Rc<Shared>, partition: i32) {
     join_all(zombies).await;
 }
 
-async fn produce(shared: &Shared, producer: &TransactionalProducer, partition: i32, progress: &Progress) -> Exit {
+async fn produce(
+    shared: &Shared,
+    id: &Rc<TransactionalId>,
+    producer: &TransactionalProducer,
+    partition: i32,
+    progress: &Progress,
+) -> Exit {
     let client = &producer.client;
     let pause_max_ms = *client.chance().choose(&[200, 400, 800]);
     let mut known_position = None;
@@ -72,13 +80,13 @@ async fn produce(shared: &Shared, producer: &TransactionalProducer, partition: i
             Some(position) => position,
             None => stable_offset(client, &group_of(partition), TOPIC, partition).await,
         };
-        let transaction = Transaction::begin(shared, producer, partition, position);
+        let transaction = Transaction::begin(shared, id, producer, partition, position);
         match transaction.play().await {
             Ok(Ending::Commit | Ending::LateCommit) => {
                 progress.made();
                 known_position = Some(transaction.next_position).filter(|_| !client.chance().one_in(3));
             }
-            Ok(Ending::Abort | Ending::AbortAtOnce) => {}
+            Ok(Ending::Abort | Ending::AbortAtOnce | Ending::AbortWithStragglers) => {}
             Ok(Ending::Death) => {
                 client.tell("dies, and leaves its transaction open");
                 client.disconnect();
@@ -92,6 +100,8 @@ async fn produce(shared: &Shared, producer: &TransactionalProducer, partition: i
                 }
             }
         }
+        drop(transaction);
+        expiry::rest_now_and_then(shared, id, client).await;
         // Some transactions begin while the markers of the one before are on their way.
         if !client.chance().one_in(3) {
             client.pause(0, pause_max_ms).await;
