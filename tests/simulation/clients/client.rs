@@ -2,7 +2,7 @@
 
 use super::versions::Versions;
 use crate::cluster::Cluster;
-use crate::cluster::node::Port;
+use crate::cluster::node::{Node, Port};
 use crate::machine::{self, trace};
 use crate::report;
 use chaos_checker::chance::Random;
@@ -153,6 +153,11 @@ impl Client {
         Ok(broker)
     }
 
+    /// Lets the client call this broker, as if it were one of its bootstrap servers.
+    pub fn add_address(&self, broker: &Node) {
+        self.addresses.borrow_mut().insert(broker.id, broker.address(Port::Kafka));
+    }
+
     /// Sends a request to any broker of the cluster, whether it runs or not.
     pub async fn call_any<T: Request>(
         &self,
@@ -161,7 +166,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<T::Response, Failure> {
         let broker = self.chance().some(&self.cluster.brokers(), 1).pop().ok_or(Failure::NoResponse)?;
-        self.addresses.borrow_mut().insert(broker.id, broker.address(Port::Kafka));
+        self.add_address(&broker);
         self.call(broker.id, version, request, timeout).await
     }
 

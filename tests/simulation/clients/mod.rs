@@ -3,6 +3,7 @@
 //! ```text
 //! transactional ─→ producer ─→ produce ─→ slow_proxy: late requests ─┐
 //! reader, session ─→ batches: each response is checked ──────────────┼→ client ─→ the simulated network
+//! group_member ─→ group_coordinator ─────────────────────────────────┤
 //! log_questions, topics, configs ────────────────────────────────────┘
 //! ```
 //!
@@ -14,6 +15,7 @@ pub mod batches;
 pub mod client;
 pub mod configs;
 pub mod group_coordinator;
+pub mod group_member;
 pub mod log_questions;
 mod offsets;
 pub mod produce;

@@ -12,9 +12,23 @@ use serde::{Deserialize, Serialize};
 
 /// The most nodes that the workloads add to a cluster.
 const JOINING_MAX: usize = 3;
-/// Workloads that cannot share a cluster. `health` expects nodes of one release, and the others need the newest level.
-const RIVALS: [(&str, &str); 5] =
-    [("upgrade", "tier"), ("upgrade", "schemas"), ("upgrade", "delays"), ("upgrade", "jobs"), ("upgrade", "health")];
+/// Workloads that cannot share a cluster. `health` expects nodes of one release, and the other rivals of `upgrade` need
+/// the newest level. `expiry` would let the offsets and the empty groups of its rivals expire.
+const RIVALS: &[(&str, &str)] = &[
+    ("upgrade", "tier"),
+    ("upgrade", "schemas"),
+    ("upgrade", "delays"),
+    ("upgrade", "jobs"),
+    ("upgrade", "health"),
+    ("expiry", "groups"),
+    ("expiry", "streams"),
+    ("expiry", "transactions"),
+    ("expiry", "queue"),
+    ("expiry", "jobs"),
+    ("expiry", "link"),
+    ("expiry", "tier"),
+    ("expiry", "recovery"),
+];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,7 +97,7 @@ impl Plan {
         let (shape, seconds) = (Shape::generate(&mut chance), *chance.choose(&[10, 20, 30, 60]));
         let count = *chance.choose(&[1, 1, 2, 2, 3, 4]);
         let mut workloads = chance.some(workloads, count);
-        for (one, rival) in RIVALS {
+        for &(one, rival) in RIVALS {
             let has_rival = workloads.contains(&rival);
             workloads.retain(|name| !(has_rival && *name == one));
         }
@@ -145,7 +159,7 @@ impl Plan {
             ensure!(workloads.contains(&name.as_str()), "{name:?} is no workload; use {}", workloads.join(", "));
             ensure!(!self.workloads[..place].contains(name), "the workload {name} is named twice");
         }
-        for (one, rival) in RIVALS {
+        for &(one, rival) in RIVALS {
             ensure!(!(self.has_workload(one) && self.has_workload(rival)), "{one} and {rival} cannot run side by side");
         }
         ensure!(!self.workloads.is_empty(), "a plan needs a workload, or it would check nothing");

@@ -75,6 +75,7 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("lanes", &[1, 2, 3]),
     ("logs that share syncs", &[256, 2]),
     ("open files", &[1 << 20, 64]),
+    ("retention minute ms", &[2_000, 1_000, 4_000]),
     ("schedule block records", &[2, 8, 1_024]),
     ("schedule chunk blocks", &[2, 4, 64]),
     ("segments in a page", &[4, 2, 1_024]),

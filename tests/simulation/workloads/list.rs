@@ -38,6 +38,12 @@ const ALL: &[Workload] = &[
     Workload { name: "schemas", configure: super::schemas::configure, play: |run| Box::pin(super::schemas::play(run)) },
     Workload { name: "delays", configure: |_| {}, play: |run| Box::pin(super::delays::play(run)) },
     Workload { name: "jobs", configure: super::queue::configure, play: |run| Box::pin(super::jobs::play(run)) },
+    Workload {
+        name: "streams",
+        configure: super::groups::configure,
+        play: |run| Box::pin(super::groups::play_streams(run)),
+    },
+    Workload { name: "expiry", configure: super::expiry::configure, play: |run| Box::pin(super::expiry::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

@@ -5,6 +5,7 @@ mod balancer;
 mod clocks;
 mod commands;
 mod delays;
+mod expiry;
 mod groups;
 mod health;
 mod hold;

@@ -1,6 +1,5 @@
-//! The bytes and the decisions of a classic group's assignor.
+//! The decisions of a classic group's assignor.
 
-use bytes::Bytes;
 use highwater_wire::embedded::{self, Named};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -8,13 +7,6 @@ use std::collections::BTreeMap;
 
 /// The number of partitions of each topic that exists.
 pub type PartitionCounts = BTreeMap<String, i32>;
-
-pub fn subscription(topics: &[&str], owned: &Named) -> Bytes {
-    let (plain, assignment) = (embedded::plain_subscription(topics), embedded::assignment(0, owned));
-    // A plain subscription ends with an empty list of owned partitions. An assignment has such a list behind its
-    // version, and before its user data.
-    [&plain[..plain.len() - 4], &assignment[2..assignment.len() - 4]].concat().into()
-}
 
 /// Deals the partitions out in turn. Leaves out each one that another member still owns (KIP-429), and returns
 /// whether it left out none.

@@ -1,20 +1,16 @@
-//! A member's side of the classic protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+//! A member's side of the classic protocol.
 
 use super::assignor::{self, PartitionCounts};
-use super::group::{GROUP, JOIN_TIMEOUT, REQUEST_TIMEOUT, SESSION_MS, SIDE_TOPIC, TOPIC};
+use super::group::SIDE_TOPIC;
 use super::member::Member;
 use super::side_topic;
+use crate::clients::group_member::{Assignment, Protocol};
 use crate::machine::now_ms;
 use crate::report;
 use highwater_client::messages::text;
-use highwater_wire::embedded::{self, CONSUMER, Named};
+use highwater_wire::embedded;
 use kafka_protocol::error::ResponseError::{self, *};
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::{
-    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-};
-use std::collections::BTreeSet;
+use kafka_protocol::messages::JoinGroupResponse;
 
 #[derive(Default)]
 pub struct Classic {
@@ -33,7 +29,7 @@ impl Classic {
             return self.heartbeat(member).await;
         }
         if !member.group.is_cooperative {
-            member.drop_partitions();
+            member.assign(Assignment::default(), None);
         }
         if let Some(joined) = self.join(member).await {
             self.sync(member, &joined).await;
@@ -42,106 +38,94 @@ impl Classic {
     }
 
     pub async fn leave(&mut self, member: &mut Member) {
-        if member.seat.instance.is_none() && !member.id.is_empty() {
-            let leaver = MemberIdentity::default().with_member_id(member.id.clone());
-            let request = LeaveGroupRequest::default().with_group_id(GroupId(text(GROUP))).with_members(vec![leaver]);
-            member.coordinator.attempt(5, &request, REQUEST_TIMEOUT, |response| response.error_code).await;
+        let is_for_good = member.seat.instance.is_none() || member.client.chance().one_in(4);
+        if is_for_good && !member.identity.id.is_empty() {
+            member.identity.leave(&member.coordinator).await;
         }
     }
 
     async fn heartbeat(&mut self, member: &mut Member) -> bool {
-        let request = HeartbeatRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(member.id.clone())
-            .with_group_instance_id(member.instance())
-            .with_generation_id(member.epoch);
         let sent_ms = now_ms();
-        match member.coordinator.attempt(4, &request, REQUEST_TIMEOUT, |response| response.error_code).await {
+        match member.identity.classic_heartbeat(&member.coordinator).await {
             None => return false,
-            Some((None, _)) => member.quiet_heartbeat = Some((member.coordinator.broker.get(), sent_ms)),
-            Some((Some(RebalanceInProgress), _)) => self.is_stable = false,
-            Some((Some(error), _)) => self.meet_error(member, error, "Heartbeat"),
+            Some((None, ())) => member.quiet_heartbeat = Some((member.coordinator.broker.get(), sent_ms)),
+            Some((Some(error), ())) => self.meet_error(member, error, "Heartbeat"),
         }
         if self.dealt.is_some() && member.client.chance().one_in(4) {
             self.is_stable &= partition_counts(member).await.is_none_or(|counts| Some(counts) == self.dealt);
         }
         if !self.is_stable {
+            // A slow member finishes its records first.
+            if member.group.has_faults() && member.client.chance().one_in(8) {
+                member.client.pause(100, 3_000).await;
+            }
             member.commit().await;
         }
         self.is_stable
     }
 
     async fn join(&mut self, member: &mut Member) -> Option<JoinGroupResponse> {
-        let subscription = assignor::subscription(member.group.topics(), &owned(member));
-        let protocol = JoinGroupRequestProtocol::default().with_name(text("in-turn")).with_metadata(subscription);
-        let request = JoinGroupRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(member.id.clone())
-            .with_group_instance_id(member.instance())
-            .with_session_timeout_ms(SESSION_MS)
-            .with_rebalance_timeout_ms(SESSION_MS)
-            .with_protocol_type(text(CONSUMER))
-            .with_protocols(vec![protocol]);
-        let attempt = member.coordinator.attempt(9, &request, JOIN_TIMEOUT, |response| response.error_code);
-        let (error, joined) = if member.id.is_empty() { member.first_join(attempt).await } else { attempt.await }?;
+        let owned = member.owned();
+        let attempt = member.identity.join(&member.coordinator, &owned);
+        let outcome = if member.identity.id.is_empty() { member.first_join(attempt).await } else { attempt.await };
+        member.has_strays |= member.coordinator.has_abandoned.get();
+        let (error, joined) = outcome?;
         match error {
             None => {
-                (member.id, member.epoch) = (joined.member_id.clone(), joined.generation_id);
+                (member.identity.id, member.identity.epoch) = (joined.member_id.clone(), joined.generation_id);
                 return Some(joined);
             }
-            Some(MemberIdRequired) => member.id = joined.member_id,
+            Some(MemberIdRequired) => member.identity.id = joined.member_id,
             Some(error) => self.meet_error(member, error, "JoinGroup"),
         }
         None
     }
 
     async fn sync(&mut self, member: &mut Member, joined: &JoinGroupResponse) {
-        let mut request = SyncGroupRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(member.id.clone())
-            .with_group_instance_id(member.instance())
-            .with_generation_id(member.epoch)
-            .with_protocol_type(joined.protocol_type.clone())
-            .with_protocol_name(joined.protocol_name.clone());
-        self.dealt = (joined.leader == member.id).then(PartitionCounts::new);
+        let mut assignments = Vec::new();
+        self.dealt = (joined.leader == member.identity.id).then(PartitionCounts::new);
         if self.dealt.is_some() && !joined.skip_assignment {
             let Some(counts) = partition_counts(member).await else { return };
-            let (assignments, is_complete) = assignor::assign(&joined.members, &counts);
-            request.assignments = assignments;
+            let is_complete;
+            (assignments, is_complete) = assignor::assign(&joined.members, &counts);
             self.dealt = Some(if is_complete { counts } else { PartitionCounts::new() });
         }
-        let synced = match member.coordinator.attempt(5, &request, JOIN_TIMEOUT, |response| response.error_code).await {
+        let outcome = member.identity.sync(&member.coordinator, assignments).await;
+        member.has_strays |= member.coordinator.has_abandoned.get();
+        let (bytes, broker) = match outcome {
             None => return,
             Some((Some(error), _)) => return self.meet_error(member, error, "SyncGroup"),
-            Some((None, synced)) => synced,
+            Some((None, bytes)) => (bytes, member.coordinator.broker.get()),
         };
-        let Some(assigned) = embedded::read_assignment(&synced.assignment) else {
+        let Some(named) = embedded::read_assignment(&bytes) else {
             report::fail("malformed response", format_args!("{} got no assignment in SyncGroup", member.client.name));
         };
-        let of = |named: &Named, topic| BTreeSet::from_iter(named.get(topic).into_iter().flatten().copied());
-        let claimed = owned(member);
-        self.is_stable = [TOPIC, SIDE_TOPIC].iter().all(|topic| of(&claimed, *topic).is_subset(&of(&assigned, *topic)));
+        let of = |topic: &str| named.get(topic).cloned().unwrap_or_default().into_iter();
+        let (partitions, side) = (of(member.group.name).collect(), of(SIDE_TOPIC).map(|it| (None, it)).collect());
+        let assignment = Assignment { partitions, side, ..Assignment::default() };
+        self.is_stable = member.owned().is_within(&assignment);
         // Others may have had the member's partitions in a generation that it has missed.
-        if member.epoch > std::mem::replace(&mut self.synced_generation, member.epoch) + 1 {
-            member.drop_partitions();
+        if member.identity.epoch > std::mem::replace(&mut self.synced_generation, member.identity.epoch) + 1 {
+            member.assign(Assignment::default(), None);
         }
         if !self.is_stable {
             member.commit().await;
         }
         member.seat.is_instance_held.set(false);
-        member.assign(&of(&assigned, TOPIC), &of(&assigned, SIDE_TOPIC).into_iter().map(|it| (None, it)).collect());
+        member.assign(assignment, broker);
     }
 
     fn meet_error(&mut self, member: &mut Member, error: ResponseError, request: &str) {
+        // A new coordinator lacks a generation without an assignment, and a change of the protocol renumbers them.
+        let is_generation_sure = self.is_stable && member.group.protocols == [Protocol::Classic];
         self.is_stable = false;
         match error {
             RebalanceInProgress => {}
             UnknownMemberId | IllegalGeneration => {
-                member.client.tell(format_args!("got {error:?} for {request} in generation {}", member.epoch));
-                member.drop_partitions();
+                member.meet_expulsion(error, request, error == IllegalGeneration && !is_generation_sure);
                 // Clients differ in whether they keep their id after ILLEGAL_GENERATION.
                 if error == UnknownMemberId || member.client.chance().one_in(2) {
-                    member.id = text("");
+                    member.identity.id = text("");
                 }
             }
             error => member.meet_fatal_error(error, request),
@@ -149,16 +133,10 @@ impl Classic {
     }
 }
 
-fn owned(member: &Member) -> Named {
-    let side = member.seat.side.borrow().keys().map(|(_, partition)| *partition).collect();
-    let all = [(TOPIC.to_string(), Vec::from_iter(member.held.keys().copied())), (SIDE_TOPIC.to_string(), side)];
-    all.into_iter().filter(|(_, partitions)| !partitions.is_empty()).collect()
-}
-
 async fn partition_counts(member: &Member) -> Option<PartitionCounts> {
-    let mut counts = PartitionCounts::from([(TOPIC.to_string(), member.group.traffic.partitions)]);
+    let mut counts = PartitionCounts::from([(member.group.name.to_string(), member.group.traffic.partitions)]);
     if member.group.has_side_topic {
-        let side = side_topic::describe(&member.client).await.ok()?;
+        let side = side_topic::describe(&member.client, SIDE_TOPIC).await.ok()?;
         counts.extend(side.map(|(_, count)| (SIDE_TOPIC.to_string(), count)));
     }
     Some(counts)

@@ -2,11 +2,12 @@
 
 use super::classic::Classic;
 use super::consumer::Consumer;
-use super::group::{Group, PROGRESS_MAX, Protocols, SESSION_MS, Seat};
+use super::group::{Group, PROGRESS_MAX, Seat};
 use super::member::Member;
+use crate::clients::group_member::{Protocol, SESSION_MS};
 use crate::machine;
 use crate::report;
-use crate::run::{Needs, Phase, Progress};
+use crate::run::{Needs, Progress};
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::rc::Rc;
@@ -15,16 +16,16 @@ use std::time::Duration;
 /// The chance of a hang, for each heartbeat.
 const HANGS_ONE_IN: u64 = 50;
 
-enum Protocol {
+enum Membership {
     Classic(Classic),
     Consumer(Consumer),
 }
 
 pub async fn occupy(group: Rc<Group>, seat: Rc<Seat>) {
-    let progress =
-        group.run.progress(format_args!("heartbeats of member-{}", seat.number), Needs::Several, PROGRESS_MAX);
-    for process in (0..).take_while(|_| !group.is_over.get()) {
-        let mut member = Member::new(&group, &seat, process);
+    let name = format!("heartbeats of {}-member-{}", group.name, seat.number);
+    let progress = group.run.progress(name, Needs::Several, PROGRESS_MAX);
+    while !group.is_over.get() {
+        let mut member = Member::new(&group, &seat);
         let client = member.client.clone();
         let (life, dies) = {
             let mut chance = client.chance();
@@ -32,7 +33,7 @@ pub async fn occupy(group: Rc<Group>, seat: Rc<Seat>) {
         };
         let death = async {
             machine::sleep(life).await;
-            if !dies || group.run.phase() != Phase::Faults {
+            if !dies || !group.has_faults() {
                 std::future::pending::<()>().await;
             }
         };
@@ -41,7 +42,8 @@ pub async fn occupy(group: Rc<Group>, seat: Rc<Seat>) {
             client.tell("dies");
             report::count("members that died", 1);
         }
-        member.drop_partitions();
+        member.drop_out();
+        seat.process.update(|number| number + 1);
         client.disconnect();
         let away_ms_max = *client.chance().choose(&[100, 1_000, 2 * SESSION_MS as u64]);
         if !group.is_over.get() {
@@ -52,25 +54,22 @@ pub async fn occupy(group: Rc<Group>, seat: Rc<Seat>) {
 
 async fn live(member: &mut Member, leaves_at: Option<Duration>, progress: &Progress) {
     let (group, client) = (member.group.clone(), member.client.clone());
-    let is_classic = match group.protocols {
-        Protocols::Mixed => client.chance().one_in(2),
-        only => only == Protocols::Classic,
+    let mut membership = match member.identity.protocol {
+        Protocol::Classic => Membership::Classic(Classic::default()),
+        Protocol::Consumer | Protocol::Streams => Membership::Consumer(Consumer::new(member)),
     };
-    let mut protocol =
-        if is_classic { Protocol::Classic(Classic::default()) } else { Protocol::Consumer(Consumer::new(member)) };
-    client.tell(format_args!("starts; classic: {is_classic}, instance: {:?}", member.seat.instance));
-    let has_faults = || group.run.phase() == Phase::Faults;
-    while !(group.is_over.get() || has_faults() && leaves_at.is_some_and(|at| machine::now() > at)) {
+    client.tell(format_args!("starts; {:?}, instance: {:?}", member.identity.protocol, member.seat.instance));
+    while !(group.is_over.get() || group.has_faults() && leaves_at.is_some_and(|at| machine::now() > at)) {
         member.quiet_heartbeat = None;
-        let is_in_group = match &mut protocol {
-            Protocol::Classic(classic) => classic.step(member).await,
-            Protocol::Consumer(consumer) => consumer.step(member).await,
+        let is_in_group = match &mut membership {
+            Membership::Classic(classic) => classic.step(member).await,
+            Membership::Consumer(consumer) => consumer.step(member).await,
         };
         if is_in_group {
             progress.made();
-            member.fetch_positions(!is_classic).await;
+            member.fetch_positions().await;
             client.pause(100, 500).await;
-            let hangs = has_faults() && client.chance().one_in(HANGS_ONE_IN);
+            let hangs = group.has_faults() && client.chance().one_in(HANGS_ONE_IN);
             if hangs {
                 hang(member).await;
             }
@@ -83,10 +82,10 @@ async fn live(member: &mut Member, leaves_at: Option<Duration>, progress: &Progr
         }
     }
     client.tell("leaves");
-    member.drop_partitions();
-    match &mut protocol {
-        Protocol::Classic(classic) => classic.leave(member).await,
-        Protocol::Consumer(consumer) => consumer.leave(member).await,
+    member.drop_out();
+    match &mut membership {
+        Membership::Classic(classic) => classic.leave(member).await,
+        Membership::Consumer(consumer) => consumer.leave(member).await,
     }
 }
 

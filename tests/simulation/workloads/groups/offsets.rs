@@ -1,142 +1,176 @@
 //! Fetches and commits a member's offsets.
 
-use super::group::{GROUP, REQUEST_TIMEOUT, SESSION_MS, SIDE_TOPIC, TOPIC};
+use super::commits::{CommitState, Fetch};
+use super::group::SIDE_TOPIC;
 use super::member::Member;
-use crate::clients::group_coordinator::first_error;
+use super::owners::Claim;
+use crate::clients::group_member::{LEASE_MS, Row};
 use crate::machine::now_ms;
-use highwater_client::messages::{text, topic_name};
-use kafka_protocol::error::ResponseError::{IllegalGeneration, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId};
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::{
-    GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use crate::report;
+use chaos_checker::checker::Kind;
+use kafka_protocol::error::ResponseError::*;
 
-pub const VERSION: i16 = 9;
-/// The time for which a heartbeat surely keeps a member in the group. The coordinator's clock may run 30 % fast.
-const LEASE_MS: u32 = SESSION_MS as u32 * 7 / 10;
+/// More than `offset.metadata.max.bytes`.
+const OVERSIZED_METADATA_BYTES: usize = 4_097;
 
 impl Member {
-    /// Asks for the offsets of the member's new partitions, and starts reading there. Only a member of the consumer
-    /// protocol names itself.
-    pub async fn fetch_positions(&mut self, names_member: bool) {
-        let new = Vec::from_iter(self.held.iter().filter(|(_, it)| it.position.get().is_none()).map(|(at, _)| *at));
-        let side = Vec::from_iter(self.seat.side.borrow().iter().filter(|(_, is_known)| !**is_known).map(|it| *it.0));
+    /// Asks for the offsets of the member's new partitions, and starts reading there.
+    pub async fn fetch_positions(&mut self) {
+        let owned = self.owned();
+        let is_new = |partition: &i32| self.held[&Claim::Partition(*partition)].position.get().is_none();
+        let side = Vec::from_iter(owned.side.difference(&self.side_fetched).copied());
+        let new = Vec::from_iter(owned.partitions.iter().copied().filter(is_new));
         if new.is_empty() && side.is_empty() {
             return;
         }
-        let mut request = fetch_request([(TOPIC, new), (SIDE_TOPIC, side.iter().map(|it| it.1).collect())]);
-        if names_member {
-            (request.groups[0].member_id, request.groups[0].member_epoch) = (Some(self.id.clone()), self.epoch);
-        }
-        let asked_ms = now_ms();
-        let response = match self.coordinator.attempt(VERSION, &request, REQUEST_TIMEOUT, code_of_fetch).await {
-            Some((None, response)) => response,
+        let wanted = [(self.group.name, new), (SIDE_TOPIC, side.iter().map(|it| it.1).collect())];
+        let (version, asked_ms) = (self.coordinator.version(1, 9), now_ms());
+        let rows = match self.identity.fetch(&self.coordinator, version, Some(&wanted), version >= 7).await {
+            Some((None, rows)) => rows,
             None | Some((Some(UnknownMemberId | StaleMemberEpoch), _)) => return,
             Some((Some(error), _)) => return self.meet_fatal_error(error, "OffsetFetch"),
         };
-        for topic in &response.groups[0].topics {
-            for row in &topic.partitions {
-                let (partition, metadata) = (row.partition_index, row.metadata.as_deref().unwrap_or_default());
-                if topic.name.as_str() == SIDE_TOPIC {
-                    let id = side.iter().find(|it| it.1 == partition).and_then(|it| it.0);
-                    id.into_iter().for_each(|id| self.group.ledger.borrow().check_side_offset(id, metadata));
-                    self.seat.side.borrow_mut().insert((id, partition), true);
-                    continue;
+        let (broker, is_current) = (self.coordinator.broker.get(), version >= 7 && self.group.has_transactions);
+        for row in rows {
+            if row.topic == SIDE_TOPIC {
+                let id = side.iter().find(|it| it.1 == row.partition).and_then(|it| it.0);
+                if let Some(id) = id.filter(|_| is_current || broker == self.assigned_by) {
+                    self.group.side_commits.borrow().check(id, &row.metadata);
                 }
-                // Another broker may be a deposed coordinator, which gives old offsets.
-                let holding = &self.held[&partition];
-                if holding.assigned_by == self.coordinator.broker.get() {
-                    let found = (row.committed_offset, metadata);
-                    self.group.ledger.borrow().check_offset(partition, found, asked_ms, Some(holding.grant));
-                }
-                self.start_reading(partition, row.committed_offset.max(0));
+                self.side_fetched.insert((id, row.partition));
+                continue;
             }
+            let grant = self.held[&Claim::Partition(row.partition)].grant;
+            let fetch =
+                Fetch { owner: Some(grant), ..Fetch::new(format!("{grant}, and it"), asked_ms, broker, is_current) };
+            self.group.commits.borrow_mut().check(&row, &fetch, Kind::WentBack);
+            self.start_reading(row.partition, row.offset.max(0));
         }
     }
 
     /// Commits the member's positions once. Its next heartbeat tells it if the group has gone on without it.
     pub async fn commit(&mut self) {
-        let (request, commits, side_commits) = self.begin_commit();
-        if request.topics.is_empty() {
+        let group = self.group.clone();
+        if self.side_fetched.is_empty() && self.held.values().all(|holding| holding.position.get().is_none()) {
             return;
         }
-        let code_of = |response: &OffsetCommitResponse| first_error(codes(response, TOPIC));
-        let Some((error, response)) = self.coordinator.attempt(VERSION, &request, REQUEST_TIMEOUT, code_of).await
-        else {
+        let is_transactional = group.has_transactions && group.has_faults() && self.client.chance().one_in(2);
+        if is_transactional && !self.transactions.begin(group.name).await {
             return;
+        }
+        let version = self.identity.commit_version(&self.coordinator);
+        let (mut rows, commits) = self.main_rows(is_transactional, is_transactional || version >= 6);
+        let side_commits = if is_transactional { Vec::new() } else { self.add_side_rows(&mut rows) };
+        let odd_row = self.add_odd_row(&mut rows);
+        let mut positioned = self.held.values().filter(|holding| holding.position.get().is_some());
+        let successor = positioned.find_map(|holding| group.owners.borrow().successor(&holding.grant));
+
+        let outcome = match is_transactional {
+            true => self.transactions.commit(&self.identity, &self.coordinator, &rows).await,
+            false => self.identity.commit(&self.coordinator, version, &rows, None).await,
         };
-        let group = self.group.clone();
-        let mut ledger = group.ledger.borrow_mut();
-        if first_error(codes(&response, SIDE_TOPIC)) == 0 {
-            side_commits.into_iter().for_each(|index| ledger.side_commits[index] = Some(now_ms()));
+        let is_accepted = matches!(outcome, Some((None, _)));
+        commits.iter().for_each(|(_, index)| group.commits.borrow_mut().settle(*index, &self.coordinator, is_accepted));
+        let Some((error, codes)) = outcome else { return };
+        if codes.len() != rows.len() || odd_row.is_some_and(|row| codes[row] == 0) {
+            report::fail("bad offset accepted", format_args!("{} got {codes:?}", self.client.name));
+        }
+        for (_, index) in side_commits.into_iter().filter(|(row, _)| codes[*row] == 0) {
+            group.side_commits.borrow_mut().all[index].0 = Some(now_ms());
         }
         if let Some(error) = error {
-            commits.iter().for_each(|(_, index)| ledger.refuse_commit(*index));
-            if !matches!(error, UnknownMemberId | IllegalGeneration | RebalanceInProgress | StaleMemberEpoch) {
-                self.meet_fatal_error(error, "OffsetCommit");
+            self.set_states(&commits, CommitState::Invisible);
+            report::count("zombie commits refused", successor.into_iter().count());
+            let is_of_epoch = matches!(error, IllegalGeneration | RebalanceInProgress | StaleMemberEpoch);
+            let is_of_producer = is_transactional && !matches!(error, UnknownMemberId | FencedInstanceId);
+            match error {
+                _ if is_of_epoch || is_of_producer => {}
+                UnknownMemberId if !self.seat.has_lease() => {}
+                error => self.meet_fatal_error(error, "OffsetCommit"),
             }
             return;
         }
-        // The commit proves that the broker was not deposed at the heartbeat before. A late request can end any lease.
-        let is_sure = self.coordinator.abandoned.get() + self.seat.abandoned_joins.get() == 0;
-        let heartbeat = self.quiet_heartbeat.filter(|(broker, _)| is_sure && *broker == self.coordinator.broker.get());
-        for (partition, index) in commits {
-            if ledger.confirm_commit(index) {
-                group.progress[partition as usize].made();
-            }
-            if let Some((_, sent_ms)) = heartbeat {
-                ledger.lease(self.held[&partition].grant, sent_ms + LEASE_MS);
-            }
+        if let Some(successor) = successor {
+            let (name, epoch) = (&self.client.name, self.identity.epoch);
+            report::fail(
+                Kind::ZombieCommit.name(),
+                format_args!("{name} committed in epoch {epoch} after {successor}"),
+            );
+        }
+        if !commits.is_empty() {
+            self.renew_leases();
+        }
+        if is_transactional {
+            self.end_transaction(&commits).await;
+        } else {
+            self.set_states(&commits, CommitState::Confirmed);
         }
     }
 
-    /// Returns the request, the ledger's index for each partition, and its indexes for the side topic.
-    fn begin_commit(&self) -> (OffsetCommitRequest, Vec<(i32, usize)>, Vec<usize>) {
-        let row = |partition, offset, index: usize| {
-            let row = OffsetCommitRequestPartition::default().with_partition_index(partition);
-            row.with_committed_offset(offset).with_committed_metadata(Some(text(&index.to_string())))
+    /// Returns the rows for the main topic, and the partition and the ledger's index of each.
+    fn main_rows(&self, is_transactional: bool, has_leader_epochs: bool) -> (Vec<Row>, Vec<(i32, usize)>) {
+        let (mut rows, mut commits) = (Vec::new(), Vec::new());
+        for (claim, holding) in &self.held {
+            let (Claim::Partition(partition), Some(offset)) = (*claim, holding.position.get()) else { continue };
+            let leader_epoch = has_leader_epochs.then(|| self.client.chance().between(0, 4) as i32 - 1);
+            let mut row = Row { leader_epoch, ..Row::new(self.group.name, partition, offset) };
+            commits.push((partition, self.group.commits.borrow_mut().begin(holding.grant, &mut row, is_transactional)));
+            rows.push(row);
+        }
+        (rows, commits)
+    }
+
+    /// Returns the place of each added row, and its index in the ledger.
+    fn add_side_rows(&self, rows: &mut Vec<Row>) -> Vec<(usize, usize)> {
+        let ledger = &mut *self.group.side_commits.borrow_mut();
+        let add = |partition| {
+            let index = ledger.all.len();
+            ledger.all.push((None, ledger.store_topic_id));
+            rows.push(Row { metadata: index.to_string(), decides: false, ..Row::new(SIDE_TOPIC, partition, 0) });
+            (rows.len() - 1, index)
         };
-        let mut ledger = self.group.ledger.borrow_mut();
-        let (mut rows, mut commits, mut side_rows, mut side_commits) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for (partition, holding) in &self.held {
-            let Some(offset) = holding.position.get() else { continue };
-            let index = ledger.begin_commit(holding.grant, offset);
-            rows.push(row(*partition, offset, index));
-            commits.push((*partition, index));
-        }
-        for ((_, partition), _) in self.seat.side.borrow().iter().filter(|(_, is_known)| **is_known) {
-            side_rows.push(row(*partition, 0, ledger.side_commits.len()));
-            side_commits.push(ledger.side_commits.len());
-            ledger.side_commits.push(None);
-        }
-        let topics = [(TOPIC, rows), (SIDE_TOPIC, side_rows)].into_iter().filter(|(_, rows)| !rows.is_empty());
-        let topic =
-            |(name, rows)| OffsetCommitRequestTopic::default().with_name(topic_name(name)).with_partitions(rows);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(self.id.clone())
-            .with_group_instance_id(self.instance())
-            .with_generation_id_or_member_epoch(self.epoch)
-            .with_topics(topics.map(topic).collect());
-        (request, commits, side_commits)
+        self.side_fetched.iter().map(|(_, partition)| *partition).map(add).collect()
     }
-}
 
-pub fn fetch_request(topics: impl IntoIterator<Item = (&'static str, Vec<i32>)>) -> OffsetFetchRequest {
-    let topics = topics.into_iter().filter(|(_, partitions)| !partitions.is_empty()).map(|(name, partitions)| {
-        OffsetFetchRequestTopics::default().with_name(topic_name(name)).with_partition_indexes(partitions)
-    });
-    let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(text(GROUP)));
-    OffsetFetchRequest::default().with_groups(vec![group.with_topics(Some(topics.collect()))]).with_require_stable(true)
-}
+    /// Now and then adds a row that the coordinator must refuse on its own, and returns its place.
+    fn add_odd_row(&self, rows: &mut Vec<Row>) -> Option<usize> {
+        let row = |partition| Row { decides: false, ..Row::new(self.group.name, partition, 1 << 40) };
+        rows.push(match self.client.chance().between(0, 16) {
+            0 => row(self.group.traffic.partitions),
+            1 => row(-1),
+            2 => Row { metadata: "x".repeat(OVERSIZED_METADATA_BYTES), ..row(0) },
+            _ => return None,
+        });
+        Some(rows.len() - 1)
+    }
 
-pub fn code_of_fetch(response: &OffsetFetchResponse) -> i16 {
-    let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
-    first_error([response.groups[0].error_code].into_iter().chain(rows.map(|row| row.error_code)))
-}
+    /// An accepted commit proves that its broker was not deposed at the heartbeat before.
+    fn renew_leases(&self) {
+        let heartbeat = self.quiet_heartbeat.filter(|(broker, _)| *broker == self.coordinator.broker.get());
+        let Some((_, sent_ms)) = heartbeat.filter(|_| !self.may_be_disturbed()) else { return };
+        self.seat.lease_ms.set(sent_ms + LEASE_MS);
+        self.held.values().for_each(|it| self.group.owners.borrow_mut().lease(it.grant, sent_ms + LEASE_MS));
+    }
 
-fn codes(response: &OffsetCommitResponse, topic: &str) -> impl Iterator<Item = i16> {
-    let topics = response.topics.iter().filter(move |found| found.name.as_str() == topic);
-    topics.flat_map(|found| &found.partitions).map(|row| row.error_code)
+    /// Keeps the transaction open for a while, so that others fetch beside it. It may then commit, abort or time out.
+    async fn end_transaction(&mut self, commits: &[(i32, usize)]) {
+        let pause_ms_max = *self.client.chance().choose(&[1, 100, 100, 1_500]);
+        self.client.pause(0, pause_ms_max).await;
+        if self.client.chance().one_in(5) {
+            self.transactions.end(false).await;
+            return;
+        }
+        self.set_states(commits, CommitState::Unknown);
+        if self.transactions.end(true).await {
+            self.set_states(commits, CommitState::Confirmed);
+        }
+    }
+
+    fn set_states(&self, commits: &[(i32, usize)], state: CommitState) {
+        for (partition, index) in commits {
+            if self.group.commits.borrow_mut().set_state(*index, state) {
+                self.group.progress[*partition as usize].made();
+            }
+        }
+    }
 }
