@@ -44,6 +44,7 @@ const ALL: &[Workload] = &[
         play: |run| Box::pin(super::groups::play_streams(run)),
     },
     Workload { name: "expiry", configure: super::expiry::configure, play: |run| Box::pin(super::expiry::play(run)) },
+    Workload { name: "acls", configure: super::acls::configure, play: |run| Box::pin(super::acls::play(run)) },
 ];
 
 pub fn names() -> Vec<&'static str> {

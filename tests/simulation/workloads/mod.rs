@@ -1,6 +1,7 @@
 //! The workloads. Each is one function that prepares its topics, runs its clients through the faults, and checks what
 //! they saw. Each has its own topics, so any of them can run side by side.
 
+mod acls;
 mod balancer;
 mod clocks;
 mod commands;
