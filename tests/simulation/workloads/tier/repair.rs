@@ -87,7 +87,7 @@ async fn repair(
     damage: &Damage,
     skip: &mut Vec<TierRange>,
 ) -> Result<(), String> {
-    let replicas = commands::describe_current(client, partition).await.replicas;
+    let before = commands::describe_current(client, partition).await;
     let request = RepairTierRequest { topic: partition.topic.clone(), deep: true, skip: skip.clone() };
     let messages = call(site, client, "tier repair", async |mut tier| tier.repair(request).await).await?;
     messages.last().filter(|last| last.is_complete).ok_or("the call ended early")?;
@@ -98,7 +98,7 @@ async fn repair(
     // The problems name the replicas that have not told which records they have.
     lost.extend(skip.iter().filter(|_| problems.is_empty()).cloned());
     if let Some(segment) = &damage.segment {
-        last_copy::check(site, client, partition, Repair { segment, replicas: &replicas, lost }).await;
+        last_copy::check(site, client, partition, Repair { segment, before: &before, lost }).await;
     }
     let mut ledger = partition.ledger.borrow_mut();
     for TierRange { start, end, .. } in skip.iter() {

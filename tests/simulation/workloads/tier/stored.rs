@@ -46,6 +46,8 @@ pub struct LocalLog {
     segments: Vec<Vec<u8>>,
     /// The stored log start. The files of the records below it are removed a little later.
     start: i64,
+    /// The stored high watermark, from which a replica goes on after a start.
+    pub high_watermark: i64,
     /// Whether the broker has noted damage beside the log.
     pub has_damage: bool,
 }
@@ -54,7 +56,13 @@ impl LocalLog {
     pub fn of(node: &Node, partition: &Partition) -> LocalLog {
         let (directory, mut log) = (directory_of(partition), LocalLog::default());
         disk::of(node.host, |disk| {
-            for path in disk.files().iter().filter(|path| path.parent().is_some_and(|it| it.ends_with(&directory))) {
+            let (files, row) = (disk.files(), format!("{} {} ", partition.id.topic.0.simple(), partition.id.partition));
+            for path in files.iter().filter(|path| path.ends_with("high-watermarks")) {
+                let text = String::from_utf8_lossy(disk.content(path, false));
+                let stored = text.lines().find_map(|line| line.strip_prefix(&row)?.parse().ok());
+                log.high_watermark = log.high_watermark.max(stored.unwrap_or(0));
+            }
+            for path in files.iter().filter(|path| path.parent().is_some_and(|it| it.ends_with(&directory))) {
                 let content = disk.content(path, false);
                 if path.ends_with("checkpoint") {
                     let text = String::from_utf8_lossy(content);
