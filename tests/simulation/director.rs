@@ -6,6 +6,7 @@ use crate::plan::Plan;
 use crate::plan::fault::Kind;
 use crate::plan::shape::{MIRROR_NODES, Roles, Shape};
 use crate::run::{Phase, Run, within};
+use crate::workloads::{crossing, link};
 use crate::{checks, faults, workloads};
 use std::rc::Rc;
 use std::time::Duration;
@@ -51,10 +52,12 @@ async fn start_clusters(plan: Plan) -> Rc<Run> {
     let mut shape = plan.shape.clone();
     workloads::of(&plan).for_each(|workload| (workload.configure)(&mut shape.configs));
     let mut of_mirror = Shape { nodes: vec![Roles::Both; MIRROR_NODES], ..plan.shape.clone() };
-    workloads::link::configure(&mut of_mirror.configs);
+    let configure = if plan.has_workload("crossing") { crossing::configure_mirror } else { link::configure };
+    configure(&mut of_mirror.configs);
     let cluster = Cluster::start("node", shape);
-    cluster.nodes().iter().for_each(|node| node.is_older.set(plan.has_workload("upgrade")));
-    let mirror = plan.has_workload("link").then(|| Cluster::start("mirror", of_mirror));
+    let is_older = plan.has_workload("upgrade") || crossing::begins_older(&plan);
+    cluster.nodes().iter().for_each(|node| node.is_older.set(is_older));
+    let mirror = plan.has_setup_of("link").then(|| Cluster::start("mirror", of_mirror));
     let run = Run::new(plan, cluster, mirror);
     for cluster in run.clusters() {
         checks::ready(cluster).await;

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use highwater_platform::disk::system::FileSystem;
 use highwater_platform::simulated::seam::{self, Listener, Simulator, Socket};
 use object_store::ObjectStore;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::io;
@@ -20,8 +20,6 @@ use tracing::field::{Field, Visit};
 use tracing::{Level, Metadata, Subscriber};
 use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::{self, Layer, SubscriberExt};
-
-pub const OLDER_LEVEL: u64 = 4;
 
 /// The ways in which the nodes of a run differ from real ones.
 pub struct Variation {
@@ -36,6 +34,8 @@ thread_local! {
     static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     /// The log lines of rare branches, each with its branch and its true time.
     static LINES: RefCell<Vec<(&'static str, Duration, Host, String)>> = const { RefCell::new(Vec::new()) };
+    /// The newest feature level of the older release.
+    pub static OLDER_LEVEL: Cell<u64> = const { Cell::new(4) };
     static OLDER: RefCell<BTreeSet<ProcessId>> = const { RefCell::new(BTreeSet::new()) };
 }
 
@@ -117,7 +117,7 @@ impl Simulator for Variation {
 
     fn limit(&self, name: &'static str) -> Option<u64> {
         if name == "newest level" {
-            return OLDER.with_borrow(|older| older.contains(&queue::running())).then_some(OLDER_LEVEL);
+            return OLDER.with_borrow(|older| older.contains(&queue::running())).then_some(OLDER_LEVEL.get());
         }
         self.limits.get(name).copied()
     }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 const JOINING_MAX: usize = 3;
 /// Workloads that cannot share a cluster. `health` expects nodes of one release, and the other rivals of `upgrade` need
 /// the newest level. `expiry` would let the offsets and the empty groups of its rivals expire.
+/// `crossing` has a link and a recovery of its own.
 const RIVALS: &[(&str, &str)] = &[
     ("upgrade", "tier"),
     ("upgrade", "schemas"),
@@ -28,6 +29,10 @@ const RIVALS: &[(&str, &str)] = &[
     ("expiry", "link"),
     ("expiry", "tier"),
     ("expiry", "recovery"),
+    ("expiry", "crossing"),
+    ("upgrade", "crossing"),
+    ("link", "crossing"),
+    ("recovery", "crossing"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -70,9 +75,9 @@ pub struct Choices {
 
 impl Choices {
     pub fn check(&self) -> anyhow::Result<()> {
-        let lacks_bucket = self.workloads.as_ref().is_some_and(|names| !names.iter().any(|name| name == "tier"));
+        let lacks_bucket = self.workloads.as_ref().is_some_and(|names| !sets_up(names, "tier"));
         let hits_bucket = self.faults.iter().flatten().any(|kind| kind.is_of_bucket());
-        ensure!(!(lacks_bucket && hits_bucket), "faults of the bucket need the workload tier");
+        ensure!(!(lacks_bucket && hits_bucket), "faults of the bucket need the workload tier or crossing");
         Ok(())
     }
 
@@ -109,10 +114,10 @@ impl Plan {
             Kind::value_variants().iter().partition(|kind| kind.is_of_bucket());
         let count = *chance.choose(&[2, 3, 5, 8, others.len()]);
         let mut kinds = chance.some(&others, count);
-        kinds.extend(chance.some(&of_bucket, if has("tier") { count.div_ceil(3) } else { 0 }));
+        kinds.extend(chance.some(&of_bucket, if sets_up(&workloads, "tier") { count.div_ceil(3) } else { 0 }));
         let mut kinds = choices.faults.clone().unwrap_or(kinds);
-        kinds.retain(|kind| has("tier") || !kind.is_of_bucket());
-        let mut faults = fault::generate(&mut chance, &kinds, &shape, seconds, has("link"));
+        kinds.retain(|kind| sets_up(&workloads, "tier") || !kind.is_of_bucket());
+        let mut faults = fault::generate(&mut chance, &kinds, &shape, seconds, sets_up(&workloads, "link"));
         // A verdict on health needs time to form. A few long faults also reach the timeouts that short ones miss.
         if chance.one_in(if has("health") { 2 } else { 12 }) {
             faults = fault::few_and_long(&mut chance, faults);
@@ -143,7 +148,7 @@ impl Plan {
     fn check_possible(&self, fault: &Fault) -> anyhow::Result<()> {
         ensure!(fault.at_ms < self.seconds * 1_000, "the plan ends after {} seconds", self.seconds);
         if let Some(needed) = fault.needed_workload() {
-            ensure!(self.has_workload(needed), "the plan lacks the workload {needed}");
+            ensure!(self.has_setup_of(needed), "the plan lacks the workload {needed}");
         }
         let may_grow = self.has_workload("operator") || self.has_workload("balancer");
         let last =
@@ -179,6 +184,10 @@ impl Plan {
         })
     }
 
+    pub fn has_setup_of(&self, name: &str) -> bool {
+        sets_up(&self.workloads, name)
+    }
+
     pub fn has_workload(&self, name: &str) -> bool {
         self.workloads.iter().any(|workload| workload == name)
     }
@@ -190,4 +199,9 @@ impl Plan {
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a plan has only tables, lists, texts and numbers")
     }
+}
+
+/// Whether one of `workloads` brings the bucket of `tier`, or the second cluster of `link`.
+fn sets_up(workloads: &[String], name: &str) -> bool {
+    workloads.iter().any(|workload| workload == name || workload == "crossing")
 }

@@ -6,6 +6,7 @@ use crate::clients::client::{Client, Failure};
 use crate::clients::configs::ResourceType;
 use crate::clients::producer::Producer;
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
+use crate::cluster::Cluster;
 use crate::machine::host::FIRST_WALL_MS;
 use crate::machine::{self, now_ms};
 use crate::report::{self, fail};
@@ -187,7 +188,7 @@ impl Delays {
         let Some(record) = record.filter(|record| record.partition == partition) else {
             fail("never scheduled", format_args!("{name} was not written to this partition of {SCHEDULE}"))
         };
-        let early_ms = record.due_ms - self.latest_agreed_ms(record.sent_at);
+        let early_ms = record.due_ms - latest_agreed_ms(&self.run.cluster, record.sent_at);
         match () {
             () if record.target_offset.is_some() => fail("delivered twice", format_args!("{name} is {record:?}")),
             () if record.fate == Fate::Aborted => {
@@ -201,15 +202,6 @@ impl Delays {
             report::excuse("delivery on two clocks that were ahead");
         }
         report::count("scheduled records delivered", 1);
-    }
-
-    /// Returns the latest time of day on which two brokers can have agreed since then. One wrong clock excuses nothing.
-    fn latest_agreed_ms(&self, since: Duration) -> i64 {
-        let (since, brokers) = (since.saturating_sub(READING_TRUE_AGE_MAX), clocks::of_brokers(&self.run.cluster));
-        let mut leads_ms = Vec::from_iter(brokers.iter().map(|host| clocks::lead_range_ms(&[*host], since).1.max(0)));
-        leads_ms.sort_unstable();
-        let counted_on_ms = READING_AGE_MS * (1.0 - 1.0 / clocks::fastest_rate(&brokers, since));
-        FIRST_WALL_MS + i64::from(now_ms()) + leads_ms[leads_ms.len() - 2] + counted_on_ms as i64 + ROUNDING_MS
     }
 
     async fn wait_for_arrivals(&self, checker: &Client) {
@@ -243,4 +235,13 @@ impl Delays {
             report::count("schedules trimmed", usize::from(start > 0));
         }
     }
+}
+
+/// Returns the latest time of day on which two brokers can have agreed since then. One wrong clock excuses nothing.
+pub(super) fn latest_agreed_ms(cluster: &Cluster, since: Duration) -> i64 {
+    let (since, brokers) = (since.saturating_sub(READING_TRUE_AGE_MAX), clocks::of_brokers(cluster));
+    let mut leads_ms = Vec::from_iter(brokers.iter().map(|host| clocks::lead_range_ms(&[*host], since).1.max(0)));
+    leads_ms.sort_unstable();
+    let counted_on_ms = READING_AGE_MS * (1.0 - 1.0 / clocks::fastest_rate(&brokers, since));
+    FIRST_WALL_MS + i64::from(now_ms()) + leads_ms[leads_ms.len() - 2] + counted_on_ms as i64 + ROUNDING_MS
 }

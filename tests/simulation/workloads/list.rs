@@ -45,6 +45,11 @@ const ALL: &[Workload] = &[
     },
     Workload { name: "expiry", configure: super::expiry::configure, play: |run| Box::pin(super::expiry::play(run)) },
     Workload { name: "acls", configure: super::acls::configure, play: |run| Box::pin(super::acls::play(run)) },
+    Workload {
+        name: "crossing",
+        configure: super::crossing::configure,
+        play: |run| Box::pin(super::crossing::play(run)),
+    },
 ];
 
 pub fn names() -> Vec<&'static str> {

@@ -5,6 +5,7 @@ mod acls;
 mod balancer;
 mod clocks;
 mod commands;
+pub mod crossing;
 mod delays;
 mod expiry;
 mod groups;

@@ -37,7 +37,7 @@ struct Seen {
     lasting: Vec<i64>,
 }
 
-struct User {
+pub(super) struct User {
     client: Rc<Client>,
     seen: Rc<RefCell<Seen>>,
 }
@@ -59,6 +59,10 @@ pub async fn play(run: Rc<Run>) {
 }
 
 impl User {
+    pub(super) fn new(client: Rc<Client>) -> User {
+        User { client, seen: Rc::default() }
+    }
+
     async fn work(self, run: Rc<Run>) {
         let mut number = 0;
         while !run.is_stopping() {
@@ -109,7 +113,7 @@ impl User {
         }
     }
 
-    async fn register(&self, subject: &str, text: String) -> Option<i64> {
+    pub(super) async fn register(&self, subject: &str, text: String) -> Option<i64> {
         let body = json!({ "schema": text });
         let (status, response) = self.call_any("POST", &format!("/subjects/{subject}/versions"), Some(body)).await?;
         match (status, response["id"].as_i64()) {
@@ -247,7 +251,7 @@ impl User {
 }
 
 /// Returns the text as the registry prints it.
-fn schema(doc: &str, field_type: Option<&str>) -> String {
+pub(super) fn schema(doc: &str, field_type: Option<&str>) -> String {
     let default = if field_type == Some("int") { "0" } else { r#""""# };
     let field =
         field_type.map(|kind| format!(r#"{{"name":"f","type":"{kind}","default":{default}}}"#)).unwrap_or_default();

@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const STEP_MAX: Duration = Duration::from_secs(60);
 const GROUP_RESOURCE: i8 = 32;
 
-struct Operator {
+pub(super) struct Operator {
     run: Rc<Run>,
     client: Rc<Client>,
     has_asked_to_finalize: Cell<bool>,
@@ -31,8 +31,7 @@ struct Operator {
 }
 
 pub async fn play(run: Rc<Run>) {
-    let (client, (has_asked_to_finalize, is_finalized)) = (Client::new(&run.cluster, "upgrader"), Default::default());
-    let operator = Operator { run: run.clone(), client, has_asked_to_finalize, is_finalized };
+    let operator = Operator::new(&run);
     run.prepared().await;
     futures::join!(operator.work(), operator.watch());
     within(STEP_MAX, "a node of the older release did not start", async || {
@@ -53,6 +52,12 @@ pub async fn play(run: Rc<Run>) {
 }
 
 impl Operator {
+    pub(super) fn new(run: &Rc<Run>) -> Operator {
+        let (client, (has_asked_to_finalize, is_finalized)) =
+            (Client::new(&run.cluster, "upgrader"), Default::default());
+        Operator { run: run.clone(), client, has_asked_to_finalize, is_finalized }
+    }
+
     async fn work(&self) {
         let pause_max_ms = *self.client.chance().choose(&[500, 2_000]);
         while self.run.phase() == Phase::Faults {
@@ -80,7 +85,7 @@ impl Operator {
         }
     }
 
-    fn restart(&self, node: &Node, is_older: bool) {
+    pub(super) fn restart(&self, node: &Node, is_older: bool) {
         self.client.tell(format_args!("{} {}", if is_older { "rolls back" } else { "upgrades" }, node.host));
         report::count(if is_older { "nodes rolled back" } else { "nodes upgraded" }, 1);
         node.is_older.set(is_older);
@@ -93,7 +98,7 @@ impl Operator {
         self.run.cluster.nodes().into_iter().filter(is_waiting).for_each(|node| self.restart(&node, false));
     }
 
-    async fn finalize(&self, node: &Node) -> Result<(), String> {
+    pub(super) async fn finalize(&self, node: &Node) -> Result<(), String> {
         self.has_asked_to_finalize.set(true);
         let status = UpgradeClient::new(node.admin(CALL_TIMEOUT)).finalize(FinalizeUpgradeRequest {}).await;
         let level = status.map(|status| status.get_ref().level).map_err(|status| status.message().to_string());
@@ -119,7 +124,7 @@ impl Operator {
     }
 
     fn note_level(&self, level: i32) {
-        if level as u64 > seam::OLDER_LEVEL {
+        if level as u64 > seam::OLDER_LEVEL.get() {
             self.note_finalized();
         }
     }
@@ -171,7 +176,7 @@ impl Operator {
         checks::agreement(cluster, self.run.plan.has_fault(Kind::Flip)).await;
     }
 
-    async fn roll(&self, is_older: bool) {
+    pub(super) async fn roll(&self, is_older: bool) {
         for node in self.run.cluster.nodes().iter().filter(|node| node.runs_older.get() != is_older) {
             self.restart(node, is_older);
             within(STEP_MAX, format_args!("{} did not change its release", node.host), async || {

@@ -16,4 +16,9 @@ mod redrive;
 mod state;
 mod worker;
 
+pub(super) use self::fates::Letter;
+pub(super) use self::ledger::{Delivery, Ledger, Position, Rules};
 pub use self::play::play;
+pub(super) use self::play::{letter_of, read_all};
+pub(super) use self::state::Jobs;
+pub(super) use self::worker::keep_running;

@@ -44,7 +44,14 @@ pub async fn play(run: Rc<Run>) {
     };
     let (progress, ledger) =
         ((0..partitions).map(progress).collect(), Ledger { rules, ordered_from, ..Ledger::default() });
-    let jobs = Rc::new(Jobs { run: run.clone(), ledger: RefCell::new(ledger), progress, is_over: Cell::default() });
+    let jobs = Rc::new(Jobs {
+        run: run.clone(),
+        cluster: run.cluster.clone(),
+        name: JOBS,
+        ledger: RefCell::new(ledger),
+        progress,
+        is_over: Cell::default(),
+    });
     run.prepared().await;
 
     let start = |number: u64| run.spawn_client(number as usize, worker::keep_running(jobs.clone(), number));
@@ -73,14 +80,14 @@ pub async fn play(run: Rc<Run>) {
 }
 
 /// Returns the committed records of a partition.
-async fn read_all(checker: &Rc<Client>, topic: &str, partition: i32) -> Vec<Record> {
+pub async fn read_all(checker: &Rc<Client>, topic: &str, partition: i32) -> Vec<Record> {
     let mut reader = Reader::new(checker, topic, partition, 0);
     let end = reader.offset_at(LATEST).await;
     reader.is_read_committed = true;
     reader.read_to(end).await
 }
 
-fn letter_of(record: &Record) -> Letter {
+pub fn letter_of(record: &Record) -> Letter {
     let number = |name: &str| -> i64 {
         let value = record.headers.iter().find(|(key, _)| key == name).and_then(|(_, value)| value.as_deref());
         let number = value.and_then(|value| str::from_utf8(value).ok()?.parse().ok());

@@ -1,6 +1,7 @@
 //! The state that the clients share with the workload.
 
 use super::ledger::Ledger;
+use crate::cluster::Cluster;
 use crate::machine::host::Host;
 use crate::run::{Progress, Run};
 use crate::workloads::clocks;
@@ -14,6 +15,9 @@ pub const DEAD_LETTERS: &str = "dlq.jobs";
 
 pub struct Jobs {
     pub run: Rc<Run>,
+    pub cluster: Rc<Cluster>,
+    /// The name of the group and of its topic.
+    pub name: &'static str,
     pub ledger: RefCell<Ledger>,
     /// Moves for a partition when an acknowledgement is confirmed.
     pub progress: Vec<Rc<Progress>>,
@@ -23,6 +27,6 @@ pub struct Jobs {
 impl Jobs {
     /// Returns the hosts whose clocks may time a lock or a back-off.
     pub fn brokers(&self) -> Vec<Host> {
-        clocks::of_brokers(&self.run.cluster)
+        clocks::of_brokers(&self.cluster)
     }
 }

@@ -2,7 +2,7 @@
 //! sometimes holds them for seconds, renews their locks, takes them to a new session, closes, or dies with them.
 
 use super::ledger::Delivery;
-use super::state::{JOBS, Jobs};
+use super::state::Jobs;
 use crate::clients::client::{Client, Failure};
 use crate::machine::now_ms;
 use crate::report;
@@ -43,9 +43,9 @@ enum Fate {
 /// Starts the worker under a new member id whenever it has ended.
 pub async fn keep_running(jobs: Rc<Jobs>, number: u64) {
     for process in (0..).take_while(|_| !jobs.is_over.get()) {
-        let id = format!("jobs-worker-{number}.{process}");
-        let [client, of_heartbeats] = ["", "-heartbeats"].map(|end| Client::new(&jobs.run.cluster, id.clone() + end));
-        let worker = Worker { jobs: jobs.clone(), client, membership: Membership::new(of_heartbeats, JOBS, id) };
+        let id = format!("{}-worker-{number}.{process}", jobs.name);
+        let [client, of_heartbeats] = ["", "-heartbeats"].map(|end| Client::new(&jobs.cluster, id.clone() + end));
+        let worker = Worker { jobs: jobs.clone(), client, membership: Membership::new(of_heartbeats, jobs.name, id) };
         if matches!(select(pin!(worker.work()), pin!(worker.membership.stay())).await, Either::Left((Fate::Leaves, _)))
         {
             worker.membership.leave().await;
@@ -67,7 +67,7 @@ impl Worker {
                 Ok(Fate::Lives) => {}
                 Ok(fate) => return fate,
                 Err(failure) => {
-                    self.client.forget_leader(JOBS, partition);
+                    self.client.forget_leader(self.jobs.name, partition);
                     self.client.retry_after(failure, "ShareFetch or ShareAcknowledge").await;
                 }
             }
@@ -116,7 +116,7 @@ impl Worker {
     }
 
     async fn new_session(&self, partition: i32) -> Result<Session, Failure> {
-        let mut session = Session::new(&self.client, JOBS, &self.membership.id, partition).await?;
+        let mut session = Session::new(&self.client, self.jobs.name, &self.membership.id, partition).await?;
         if self.jobs.run.phase() == Phase::Faults && self.client.chance().one_in(2) {
             session.wait_ms = LONG_WAIT_MS;
         }
@@ -160,7 +160,7 @@ impl Worker {
     async fn reconnect(&self, partition: i32) -> Result<Session, Failure> {
         self.client.disconnect();
         self.client.pause(1, LOCK_DURATION_MS).await;
-        self.client.forget_leader(JOBS, partition);
+        self.client.forget_leader(self.jobs.name, partition);
         let mut session = self.new_session(partition).await?;
         session.open().await.map(|()| session)
     }

@@ -21,4 +21,6 @@ mod transactions;
 mod verify;
 mod writer;
 
+pub(super) use self::admin::Admin;
+pub(super) use self::play::create_internal_topics;
 pub use self::play::{configure, play};

@@ -61,7 +61,7 @@ pub async fn play(run: Rc<Run>) {
 }
 
 /// A cluster creates these topics at their first use, and needs three live brokers for that.
-async fn create_internal_topics(cluster: &Rc<Cluster>) {
+pub async fn create_internal_topics(cluster: &Rc<Cluster>) {
     let client = Client::new(cluster, format_args!("link-creator at {}", cluster.name));
     for kind in [CoordinatorKind::Group, CoordinatorKind::Transaction] {
         while let Err(failure) = client.find_coordinator(kind, GROUP).await {

@@ -14,6 +14,6 @@ mod state;
 mod worker;
 
 pub use self::play::{configure, play};
-pub(super) use self::play::{configure_group, wait_for_starts};
+pub(super) use self::play::{configure_group, describe_starts, wait_for_starts};
 pub(super) use self::state::{LOCK_DURATION_MS, PROGRESS_MAX, REQUEST_TIMEOUT};
 pub(super) use self::worker::is_not_held;

@@ -131,14 +131,9 @@ async fn wait_for_the_ends(queue: &Queue, checker: &Rc<Client>) {
 
 /// Waits until the group's start offsets are the ends of its topic, which late markers may still move.
 pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, partitions: i32) {
-    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
-    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     let coordinator = GroupCoordinator::new(checker, name);
     while_moving(PROGRESS_MAX, "the share group finished no more records", async || {
-        let described = coordinator.attempt(0, &request, REQUEST_TIMEOUT, |it| it.groups[0].error_code).await;
-        let (_, response) = described.ok_or("DescribeShareGroupOffsets fails")?;
-        let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
-        let starts = BTreeMap::from_iter(rows.map(|row| (row.partition_index, row.start_offset)));
+        let starts = describe_starts(&coordinator, name).await?;
         let mut ends = BTreeMap::new();
         for partition in 0..partitions {
             ends.insert(partition, Reader::new(checker, name, partition, 0).offset_at(LATEST).await);
@@ -146,6 +141,16 @@ pub async fn wait_for_starts(checker: &Rc<Client>, name: &'static str, partition
         if starts == ends { Ok(()) } else { Err(format!("it is at {starts:?} of {ends:?}")) }
     })
     .await;
+}
+
+/// Asks once for the offset of the group's first unfinished record in each partition.
+pub async fn describe_starts(coordinator: &GroupCoordinator, name: &str) -> Result<BTreeMap<i32, i64>, String> {
+    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+    let described = coordinator.attempt(0, &request, REQUEST_TIMEOUT, |it| it.groups[0].error_code).await;
+    let (_, response) = described.ok_or("DescribeShareGroupOffsets fails")?;
+    let rows = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+    Ok(BTreeMap::from_iter(rows.map(|row| (row.partition_index, row.start_offset))))
 }
 
 async fn read_back_and_judge(queue: &Queue, checker: &Rc<Client>) {

@@ -11,4 +11,7 @@ mod ledger;
 mod operator;
 mod play;
 
+pub(super) use self::disaster::Disaster;
+pub(super) use self::operator::{open_lost_partitions, recover};
 pub use self::play::play;
+pub(super) use self::play::voters_of;

@@ -7,6 +7,7 @@ use crate::checks;
 use crate::clients::client::{Client, CoordinatorKind};
 use crate::clients::reader::{LATEST, Reader};
 use crate::clients::transactional::{Protocol, TransactionalId, TransactionalProducer};
+use crate::cluster::Cluster;
 use crate::machine;
 use crate::plan::fault::Kind;
 use crate::report::{self, fail};
@@ -58,7 +59,8 @@ impl Story {
     /// Returns the token of the recovery. `earlier` is that of the one before.
     async fn lose_and_recover(&self, round: usize, earlier: &str, chance: &mut Random) -> String {
         let (run, cluster) = (&self.run, &self.run.cluster);
-        let (cluster_id, voters) = within(STEP_MAX, "the voters did not settle", async || self.voters().await).await;
+        let (cluster_id, voters) =
+            within(STEP_MAX, "the voters did not settle", async || voters_of(cluster).await).await;
         // A checkpoint in the bucket would show that the other side runs, and the command would refuse.
         let disaster = Disaster::choose(cluster, cluster_id, &voters, !run.plan.has_workload("tier"), chance);
         let disaster = Rc::new(disaster);
@@ -109,7 +111,7 @@ impl Story {
         }
         self.check_transactions().await;
         within(STEP_MAX, "the former voters did not get their votes back", async || {
-            let (_, now) = self.voters().await?;
+            let (_, now) = voters_of(cluster).await?;
             // A broker that stood in keeps its vote if that makes the number odd.
             if now.is_superset(&voters) && now.len() <= voters.len() | 1 {
                 Ok(())
@@ -122,17 +124,6 @@ impl Story {
         join_all(self.ledgers.iter().map(Ledger::check_all)).await;
         watch.abort();
         report.token
-    }
-
-    /// Returns the cluster's id and its voters. Fails while a wiped node waits for the vote of its old directory,
-    /// because a recovery would rightly count that node as lost, although it survives.
-    async fn voters(&self) -> Result<(String, BTreeSet<i32>), String> {
-        let view = self.run.cluster.describe().await.ok_or("no node is ready")?;
-        let directories = |node| view.quorum.iter().filter(|member| member.node == node).count();
-        if let Some(old) = view.quorum.iter().find(|member| member.voter && directories(member.node) > 1) {
-            return Err(format!("node {} has a second directory", old.node));
-        }
-        Ok((view.cluster_id, view.quorum.iter().filter(|member| member.voter).map(|member| member.node).collect()))
     }
 
     /// Ends before the recovery, because a later commit could name a record that is lost.
@@ -201,4 +192,15 @@ fn verdict<'a>(report: &'a RecoveryReport, ledger: &Ledger) -> &'a PartitionVerd
     let topic = report.topics.iter().find(|topic| topic.name == ledger.topic);
     let found = topic.and_then(|topic| topic.partitions.iter().find(|one| one.partition == ledger.partition));
     found.unwrap_or_else(|| fail("false verdict", format_args!("none for {}-{}", ledger.topic, ledger.partition)))
+}
+
+/// Returns the cluster's id and its voters. Fails while a wiped node waits for the vote of its old directory,
+/// because a recovery would rightly count that node as lost, although it survives.
+pub async fn voters_of(cluster: &Cluster) -> Result<(String, BTreeSet<i32>), String> {
+    let view = cluster.describe().await.ok_or("no node is ready")?;
+    let directories = |node| view.quorum.iter().filter(|member| member.node == node).count();
+    if let Some(old) = view.quorum.iter().find(|member| member.voter && directories(member.node) > 1) {
+        return Err(format!("node {} has a second directory", old.node));
+    }
+    Ok((view.cluster_id, view.quorum.iter().filter(|member| member.voter).map(|member| member.node).collect()))
 }

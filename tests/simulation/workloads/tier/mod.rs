@@ -34,4 +34,6 @@ mod unrest;
 mod watch;
 mod writer;
 
+pub(super) use self::play::TOPIC_CONFIGS;
 pub use self::play::{configure, play};
+pub(super) use self::site::URL_CONFIG;

@@ -34,7 +34,7 @@ const BROKER_CONFIGS: &[(&str, &[&str])] = &[
     ("remote.log.manager.task.interval.ms", &["300", "100", "1000"]),
 ];
 
-const TOPIC_CONFIGS: &[(&str, &[&str])] = &[
+pub const TOPIC_CONFIGS: &[(&str, &[&str])] = &[
     ("delete.retention.ms", &["1000"]),
     ("internal.segment.bytes", &["2048", "1024", "4096"]),
     ("local.retention.ms", &["300", "1", "3000"]),

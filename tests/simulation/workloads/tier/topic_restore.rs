@@ -41,7 +41,7 @@ pub async fn restore_topics(site: &Site, client: &Rc<Client>) {
     }
 }
 
-/// Lets up to two operators restore the first of `sources` as `name`. A late command for one of the others may be faster.
+/// Lets up to two operators restore the first of `sources` as `name`. A late command for another may be faster.
 /// Returns the copy, and the groups that had read its source.
 async fn restore(
     site: &Site,
