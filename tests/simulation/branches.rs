@@ -95,6 +95,24 @@ pub const ALL: &[(&str, &str)] = &[
     ("a second cluster dissolved", ""),
 ];
 
+/// The moments that the checks inside the nodes count, so that faults can wait for them.
+const OBSERVED: [&str; 10] = [
+    "leader elected",
+    "follower proposed for the ISR",
+    "ISR below its minimum",
+    "log start raised",
+    "segments swapped",
+    "marker appended",
+    "transaction decided",
+    "group changed",
+    "upload committed",
+    "vote saved",
+];
+
+pub fn names() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).chain(OBSERVED)
+}
+
 #[cfg(test)]
 mod tests {
     use super::ALL;

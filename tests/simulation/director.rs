@@ -3,7 +3,6 @@
 use crate::cluster::Cluster;
 use crate::machine::{self, network};
 use crate::plan::Plan;
-use crate::plan::fault::Kind;
 use crate::plan::shape::{MIRROR_NODES, Roles, Shape};
 use crate::run::{Phase, Run, within};
 use crate::workloads::{crossing, link};
@@ -36,9 +35,8 @@ pub async fn play(plan: Plan) {
     run.begin(Phase::Stopping);
     wait_for(&run, &workloads, Some(Phase::Finale), FINISHING_MAX).await;
     for cluster in run.clusters() {
-        checks::agreement(cluster, run.plan.has_fault(Kind::Flip)).await;
+        checks::agreement(cluster).await;
     }
-    checks::no_false_loss(&run.plan);
 
     run.begin(Phase::Finale);
     wait_for(&run, &workloads, None, FINISHING_MAX).await;

@@ -6,6 +6,7 @@
 //!           ├→ workloads ─→ clients ─→ history ─→ the checker of `chaos`
 //!           ├→ faults, each at its time; then the healing
 //!           └→ checks: progress, replicas, images ─→ report: the hash, or the failure with its story
+//! inside: checks each change of a log, a replica or the metadata
 //! machine: time, network, disks and threads
 //! ```
 
@@ -17,6 +18,7 @@ mod clients;
 mod cluster;
 mod director;
 mod faults;
+mod inside;
 mod machine;
 mod plan;
 mod report;

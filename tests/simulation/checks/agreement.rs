@@ -4,25 +4,24 @@ use super::{liveness, replicas};
 use crate::cluster::Cluster;
 use crate::report;
 use crate::run::within;
+use highwater_ids::ClusterId;
 use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to catch up, to replace a lost vote, and to find and repair a flipped bit.
 const REST_MAX: Duration = Duration::from_secs(120);
 
-pub async fn agreement(cluster: &Cluster, may_have_flips: bool) {
+pub async fn agreement(cluster: &Cluster) {
     if cluster.nodes().is_empty() {
         return;
     }
     liveness::ready(cluster).await;
     within(REST_MAX, "the nodes did not reach one image", async || compare_images(cluster).await).await;
     let compared = within(REST_MAX, "the replicas were not in sync and equal", async || {
-        cluster.brokers()[0]
-            .topics(CALL_TIMEOUT)
-            .await?
-            .iter()
-            .map(|topic| replicas::compare(cluster, topic, may_have_flips))
-            .sum()
+        let node = &cluster.brokers()[0];
+        let id = node.describe(CALL_TIMEOUT).await.and_then(|view| view.cluster_id.parse().ok());
+        let id = ClusterId(id.ok_or("the node tells no id of its cluster")?);
+        node.topics(CALL_TIMEOUT).await?.iter().map(|topic| replicas::compare(id, topic)).sum()
     });
     report::count("replicas compared", compared.await);
 }

@@ -1,10 +1,8 @@
 //! The checks that every run makes of its clusters. Each workload checks its own clients.
 
 mod agreement;
-mod false_loss;
 mod liveness;
 pub mod replicas;
 
 pub use self::agreement::agreement;
-pub use self::false_loss::no_false_loss;
 pub use self::liveness::{clean_stop, progress, ready};

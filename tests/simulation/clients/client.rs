@@ -4,7 +4,7 @@ use super::versions::Versions;
 use crate::cluster::Cluster;
 use crate::cluster::node::{Node, Port};
 use crate::machine::{self, trace};
-use crate::report;
+use crate::{inside, report};
 use chaos_checker::chance::Random;
 use highwater_client::connection::Connection;
 use highwater_client::errors::code_name;
@@ -199,6 +199,7 @@ impl Client {
             for number in 0..requests.len() as i32 {
                 let mut frame = frames.next().await.ok()??;
                 let header = codec::decode_response_header(T::KEY, version, &mut frame);
+                inside::check_response(&address, version, &requests[number as usize], &frame);
                 match (header, codec::decode_response::<T>(version, frame)) {
                     (Ok(answered), Ok(response)) if answered == number => responses.push(response),
                     _ => report::fail("malformed response", format_args!("from broker {broker} for API {}", T::KEY)),

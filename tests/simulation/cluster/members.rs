@@ -5,7 +5,7 @@ use crate::machine::{self, trace};
 use crate::plan::shape::{Roles, Shape};
 use highwater_proto::admin::{DescribeClusterResponse, Liveness};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,8 +26,6 @@ pub struct Cluster {
     needed_voters: RefCell<BTreeSet<i32>>,
     /// The node that may lack data which it has acknowledged, and the number of the faults that took it.
     at_risk: Cell<Option<(i32, usize)>>,
-    /// The offsets below which a purge may have emptied single replicas, by topic and partition.
-    pub purged: RefCell<BTreeMap<(String, i32), i64>>,
 }
 
 /// The permission to take data from one node.
@@ -49,7 +47,6 @@ impl Cluster {
             controllers: RefCell::new(controllers),
             needed_voters: RefCell::new(needed_voters),
             at_risk: Cell::new(None),
-            purged: RefCell::default(),
         };
         nodes.into_iter().for_each(|node| drop(cluster.adopt(node)));
         Rc::new(cluster)

@@ -25,9 +25,12 @@ pub(super) struct Aimed {
 }
 
 impl Aimed {
-    pub(super) async fn new(run: &Run, mut fault: Fault) -> Aimed {
+    /// `involved` has reached the branch for which the fault has waited. The fault hits its cluster then.
+    pub(super) async fn new(run: &Run, mut fault: Fault, involved: Option<Host>) -> Aimed {
         let mut clusters = Vec::from_iter(run.clusters().cloned());
-        let cluster = clusters.remove(usize::from(fault.mirror).min(clusters.len() - 1));
+        let is_involved = |node: &Rc<Node>| Some(node.host) == involved;
+        let place = clusters.iter().position(|cluster| cluster.nodes().iter().any(is_involved));
+        let cluster = clusters.remove(place.unwrap_or(fault.mirror.into()).min(clusters.len() - 1));
         let mut chance = machine::stream(&format!("{} at {}", fault.kind, fault.at_ms));
         // A plan knows only the first nodes. Those that joined later get a share of its faults, except the lasting one.
         let joined =
@@ -40,8 +43,12 @@ impl Aimed {
         if targets().any(|target| *target == Target::Controller) {
             controller = cluster.describe().await.and_then(|view| view.controller).unwrap_or(controller);
         }
-        let is_named = |node: &Node, target: &Target| {
-            *target == Target::Node(node.id) || (*target == Target::Controller && node.id == controller)
+        let involved = cluster.nodes().into_iter().find(is_involved).map_or(controller, |node| node.id);
+        let is_named = |node: &Node, target: &Target| match *target {
+            Target::Node(id) => node.id == id,
+            Target::Controller => node.id == controller,
+            Target::Involved => node.id == involved,
+            _ => false,
         };
         let hosts_of = |target: &Target| -> Vec<Host> {
             let mut nodes = cluster.nodes();
@@ -70,7 +77,8 @@ impl Aimed {
         let sides = [(" on ", &self.on), (" to ", &self.to)].into_iter().filter(|(_, hosts)| !hosts.is_empty());
         let sides = String::from_iter(sides.map(|(word, hosts)| format!("{word}{}", names(hosts))));
         let amount = if self.fault.amount == 0 { String::new() } else { format!(" ({})", self.fault.amount) };
-        format!("{}{amount}{sides}", self.fault.kind)
+        let port = self.fault.port.map_or(String::new(), |port| format!(" at port {port}"));
+        format!("{}{amount}{sides}{port}", self.fault.kind)
     }
 }
 

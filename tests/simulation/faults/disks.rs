@@ -2,7 +2,7 @@
 
 use super::aim::{Aimed, keep_on};
 use crate::cluster::node::Node;
-use crate::machine::disk::{self, Mount};
+use crate::machine::disk::{self, Mishap, Mount};
 use crate::machine::process::Death;
 use crate::plan::fault::Kind;
 use chaos_checker::chance::Random;
@@ -77,6 +77,7 @@ pub(super) async fn take_data(aimed: &mut Aimed, end: impl Future<Output = ()>) 
         aimed.announce(&format!(": /{name}"));
         let amount = aimed.fault.amount;
         node.may_fail.set(true);
+        disk::of(node.host, |disk| disk.mishaps.push(Mishap::Failed(Path::new("/").join(name))));
         change(&node, number, |mount| (mount.fails_writes, mount.fails_syncs) = (amount & 1 != 0, amount & 2 != 0));
         end.await;
         change(&node, number, |mount| (mount.fails_writes, mount.fails_syncs) = (false, false));

@@ -1,7 +1,7 @@
 //! Makes one fault, and heals it when `end` resolves.
 
 use super::aim::{Aimed, keep_on};
-use super::disks;
+use super::{disks, shortage};
 use crate::cluster::node::Node;
 use crate::machine::disk::Renamed;
 use crate::machine::network::{self, LinkFault};
@@ -23,6 +23,7 @@ pub(super) async fn play(mut aimed: Aimed, end: impl Future<Output = ()>) {
         Kind::Kill | Kind::PowerCut | Kind::KillInStart | Kind::PowerCutInStart => crash(&mut aimed, end).await,
         Kind::Term | Kind::Pause | Kind::ClockJump | Kind::ClockDrift => disturb(&aimed, end).await,
         Kind::Cut | Kind::CutOneWay | Kind::Delay | Kind::DelayOneWay | Kind::Reset => harm_links(&aimed, end).await,
+        Kind::Shortage => shortage::take_shares(&mut aimed, end).await,
         Kind::SlowDisk | Kind::FullDisk => disks::hinder(&mut aimed, end).await,
         Kind::FailingDisk | Kind::Flip | Kind::Wipe => disks::take_data(&mut aimed, end).await,
         Kind::BucketDown | Kind::BucketSlow | Kind::BucketFull | Kind::BucketLosesResponses => {
@@ -112,9 +113,9 @@ async fn harm_links(aimed: &Aimed, end: impl Future<Output = ()>) -> bool {
     if matches!(kind, Kind::Cut | Kind::Delay) {
         links.extend(links.clone().into_iter().map(|(from, to)| (to, from)));
     }
-    links.iter().for_each(|(from, to)| network::harm(*from, *to, fault));
+    links.iter().for_each(|(from, to)| network::harm_port(*from, *to, aimed.fault.port, fault));
     end.await;
-    links.iter().for_each(|(from, to)| network::heal(*from, *to, fault));
+    links.iter().for_each(|(from, to)| network::heal_port(*from, *to, aimed.fault.port, fault));
     true
 }
 

@@ -10,6 +10,7 @@ mod aim;
 mod disks;
 mod inject;
 mod schedule;
+mod shortage;
 pub mod unrest;
 
 pub use self::schedule::start;

@@ -2,8 +2,9 @@
 
 use super::aim::Aimed;
 use super::inject;
-use crate::machine;
-use crate::plan::fault::{Fault, Target};
+use crate::machine::{self, seam, trace};
+use crate::plan::fault::{ANY_BRANCH, Fault, Target};
+use crate::report;
 use crate::run::{Phase, Run};
 use futures::future::{Either, select};
 use std::pin::pin;
@@ -11,6 +12,11 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+/// A fault waits this long for its branch, and then comes without it.
+const AMBUSH_MAX: Duration = Duration::from_secs(4);
 
 pub struct Faults(Vec<JoinHandle<()>>);
 
@@ -35,10 +41,22 @@ pub fn start(run: &Rc<Run>) -> (Faults, Lasting) {
 }
 
 async fn play(run: Rc<Run>, fault: Fault, end: impl Future<Output = ()>) {
-    let due = machine::sleep(Duration::from_millis(fault.at_ms));
-    if let Either::Left(_) = select(pin!(due), pin!(run.reaches(Phase::Healing))).await {
-        inject::play(Aimed::new(&run, fault).await, end).await;
-    }
+    let due = async {
+        machine::sleep(Duration::from_millis(fault.at_ms)).await;
+        let Some(wanted) = fault.when.clone() else { return Ok(None) };
+        let mut chance = machine::stream(&format!("branch of {} at {}", fault.kind, fault.at_ms));
+        let test = move |name: &str, count| name == wanted || (wanted == ANY_BRANCH && chance.one_in(count));
+        let (branch, host) = timeout(AMBUSH_MAX, seam::ambush(test)).await?;
+        trace::tell(format_args!("a fault has waited for {host}: {branch}"));
+        report::count("faults aimed at a branch", 1);
+        Ok::<_, Elapsed>(Some(host))
+    };
+    let involved = match select(pin!(due), pin!(run.reaches(Phase::Healing))).await {
+        Either::Left((Ok(involved), _)) => involved,
+        Either::Left((Err(_), _)) => None,
+        Either::Right(_) => return,
+    };
+    inject::play(Aimed::new(&run, fault, involved).await, end).await;
 }
 
 impl Faults {

@@ -47,7 +47,7 @@ impl Host {
         (0..HOSTS.with_borrow(Vec::len)).map(Host)
     }
 
-    pub(super) fn with_address(address: IpAddr) -> Option<Host> {
+    pub fn with_address(address: IpAddr) -> Option<Host> {
         Host::all().find(|host| host.address() == address)
     }
 
@@ -99,6 +99,12 @@ impl Host {
             let former = state.drifts.iter().rev().take_while(|(until, _)| *until >= since).map(|(_, ppm)| *ppm);
             1.0 + former.fold(state.drift_ppm, i64::max) as f64 / MILLION as f64
         })
+    }
+
+    /// Returns the most by which two wall clocks have differed, or one has moved against true time, since `since`.
+    pub fn clock_spread_ms(since: Duration) -> i64 {
+        let leads = Vec::from_iter(Host::all().flat_map(|host| host.leads_ms(since)));
+        leads.iter().max().zip(leads.iter().min()).map_or(0, |(most, least)| most - least)
     }
 
     fn change_clocks(self, change: impl FnOnce(&mut State)) {

@@ -8,10 +8,14 @@ use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
 use libc::{c_int, c_uint, c_void, clockid_t, size_t, ssize_t, timespec};
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 /// As much as a real thread has. Only the pages in use take memory.
 const STACK_BYTES: usize = 2 << 20;
+
+/// Whether this process plays a run. Unlike [`ENTROPY`], it holds for the threads of libraries too.
+static IS_SIMULATION: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// The monotonic and the wall clock of the running process. `None` outside a simulation.
@@ -28,6 +32,7 @@ pub(super) fn set_clocks(monotonic: Duration, wall: Duration) {
 }
 
 pub(super) fn seed_entropy(seed: u64) {
+    IS_SIMULATION.store(true, Relaxed);
     ENTROPY.set(Some(seed));
 }
 
@@ -65,6 +70,20 @@ extern "C" fn sched_yield() -> c_int {
     assert!(ENTROPY.get().is_none(), "a lock is held by this thread itself, or by a simulated thread that waits");
     // SAFETY: the system call has no arguments.
     unsafe { libc::syscall(libc::SYS_sched_yield) as c_int }
+}
+
+/// Keeps libraries that go round the seam, such as the HTTP client, from dialling a simulated address for real.
+#[unsafe(no_mangle)]
+extern "C" fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int {
+    assert!(!IS_SIMULATION.load(Relaxed), "a simulated process opens a real socket; it must use platform::network");
+    // SAFETY: the system call takes three numbers.
+    unsafe { libc::syscall(libc::SYS_socket, domain, kind, protocol) as c_int }
+}
+
+/// The C library would ask a real name server, through sockets of its own. No simulated host has a name.
+#[unsafe(no_mangle)]
+extern "C" fn getaddrinfo(_: *const c_void, _: *const c_void, _: *const c_void, _: *mut c_void) -> c_int {
+    libc::EAI_NONAME
 }
 
 /// A function with a stack of its own, which can stop in the middle and go on later.

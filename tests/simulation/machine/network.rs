@@ -29,6 +29,9 @@ pub enum LinkFault {
     Delay(Duration),
 }
 
+/// The sender, the receiver, and the port to which their connection was dialled.
+type Way = (Host, Host, u16);
+
 enum Segment {
     Data(Vec<u8>),
     Fin,
@@ -65,7 +68,8 @@ struct Port {
 #[derive(Default)]
 struct Network {
     latency: Duration,
-    faults: Vec<(Host, Host, LinkFault)>,
+    /// Each with the port whose connections it hits, or `None` for all.
+    faults: Vec<(Host, Host, Option<u16>, LinkFault)>,
     ends: Vec<End>,
     ports: BTreeMap<SocketAddr, Port>,
 }
@@ -85,12 +89,21 @@ pub fn set_latency(latency: Duration) {
 
 /// Adds a fault in one direction. Faults may overlap, and each needs its own [`heal`].
 pub fn harm(from: Host, to: Host, fault: LinkFault) {
-    with(|network| network.faults.push((from, to, fault)));
+    harm_port(from, to, None, fault);
 }
 
 pub fn heal(from: Host, to: Host, fault: LinkFault) {
+    heal_port(from, to, None, fault);
+}
+
+/// As [`harm`]. With a port, it hits only the connections that were dialled to that port, as a firewall may.
+pub fn harm_port(from: Host, to: Host, port: Option<u16>, fault: LinkFault) {
+    with(|network| network.faults.push((from, to, port, fault)));
+}
+
+pub fn heal_port(from: Host, to: Host, port: Option<u16>, fault: LinkFault) {
     with(|network| {
-        let found = network.faults.iter().position(|known| *known == (from, to, fault));
+        let found = network.faults.iter().position(|known| *known == (from, to, port, fault));
         network.faults.remove(found.expect("only a harmed link is healed"));
         network.retransmit();
     });
@@ -128,8 +141,8 @@ pub(super) fn power_off(host: Host) {
 }
 
 /// Returns the time for a segment between two hosts, or `None` while it cannot get through.
-pub fn travel_time(from: Host, to: Host) -> Option<Duration> {
-    with(|network| network.is_open(from, to).then(|| network.delay(from, to)))
+pub fn travel_time(from: Host, to: Host, port: u16) -> Option<Duration> {
+    with(|network| network.is_open((from, to, port)).then(|| network.delay((from, to, port))))
 }
 
 pub(super) fn listen(address: SocketAddr, process: ProcessId) -> io::Result<()> {
@@ -249,8 +262,7 @@ pub(super) fn close_all(process: ProcessId, is_silent: bool) {
 /// Hands an end its due segments. Returns its process, if that may have a task to run now.
 pub(super) fn deliver(end: usize) -> Option<ProcessId> {
     with(|network| {
-        let (from, to) = (network.ends[end ^ 1].host, network.ends[end].host);
-        if !network.is_open(from, to) {
+        if !network.is_open(network.way_to(end)) {
             network.ends[end].is_stalled = true;
             return None;
         }
@@ -265,20 +277,30 @@ pub(super) fn deliver(end: usize) -> Option<ProcessId> {
 }
 
 impl Network {
-    fn is_open(&self, from: Host, to: Host) -> bool {
-        to.is_powered() && !self.faults.contains(&(from, to, LinkFault::Cut))
+    fn way_to(&self, end: usize) -> Way {
+        (self.ends[end ^ 1].host, self.ends[end].host, self.ends[end | 1].port)
     }
 
-    fn delay(&self, from: Host, to: Host) -> Duration {
-        let extra = self.faults.iter().filter_map(|fault| match *fault {
-            (one, other, LinkFault::Delay(delay)) if (one, other) == (from, to) => Some(delay),
-            _ => None,
+    fn faults_on(&self, (from, to, port): Way) -> impl Iterator<Item = LinkFault> {
+        let hits =
+            move |it: &&(Host, Host, Option<u16>, _)| (it.0, it.1) == (from, to) && it.2.is_none_or(|it| it == port);
+        self.faults.iter().filter(hits).map(|(.., fault)| *fault)
+    }
+
+    fn is_open(&self, way: Way) -> bool {
+        way.1.is_powered() && self.faults_on(way).all(|fault| fault != LinkFault::Cut)
+    }
+
+    fn delay(&self, way: Way) -> Duration {
+        let extra = self.faults_on(way).filter_map(|fault| match fault {
+            LinkFault::Delay(delay) => Some(delay),
+            LinkFault::Cut => None,
         });
         extra.sum::<Duration>().mul_f64(queue::between(80..120) as f64 / 100.0) + queue::around(self.latency)
     }
 
     fn send(&mut self, from: usize, segment: Segment) {
-        let delay = self.delay(self.ends[from].host, self.ends[from ^ 1].host);
+        let delay = self.delay(self.way_to(from ^ 1));
         let receiver = &mut self.ends[from ^ 1];
         if receiver.incoming.is_empty() && !receiver.is_stalled {
             queue::schedule(delay, Event::Deliver(from ^ 1));
@@ -311,7 +333,7 @@ impl Network {
     /// Lets the stalled segments go on whose links are open again. TCP pauses longer the longer it has tried.
     fn retransmit(&mut self) {
         for end in 0..self.ends.len() {
-            if self.ends[end].is_stalled && self.is_open(self.ends[end ^ 1].host, self.ends[end].host) {
+            if self.ends[end].is_stalled && self.is_open(self.way_to(end)) {
                 let waited = self.ends[end].incoming.front().map_or(Duration::ZERO, |(sent, ..)| queue::now() - *sent);
                 let pause_max = (waited.as_micros() as u64).clamp(RETRANSMIT_MICROS.0, RETRANSMIT_MICROS.1);
                 self.ends[end].is_stalled = false;

@@ -135,6 +135,16 @@ impl ProcessId {
         }
     }
 
+    /// Runs `work` as a part of this process, which then has its own statics.
+    pub fn run_inside<T>(self, work: impl FnOnce() -> T) -> T {
+        let caller = queue::running();
+        self.enter();
+        let result = work();
+        self.schedule_woken();
+        caller.enter();
+        result
+    }
+
     /// Makes this the running process.
     pub(super) fn enter(self) {
         queue::set_running(self);

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use highwater_platform::disk::system::FileSystem;
 use highwater_platform::simulated::seam::{self, Listener, Simulator, Socket};
 use object_store::ObjectStore;
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tracing::field::{Field, Visit};
 use tracing::{Level, Metadata, Subscriber};
 use tracing_subscriber::filter::{Targets, filter_fn};
@@ -25,12 +27,23 @@ use tracing_subscriber::layer::{self, Layer, SubscriberExt};
 pub struct Variation {
     pub bug: Option<&'static str>,
     pub limits: BTreeMap<String, u64>,
+    /// Gets each change that a node shows, with its subject.
+    pub observer: fn(&dyn Any, &dyn Any),
 }
 
 /// The names of rare branches, each with a part of its log line.
 type Branches = &'static [(&'static str, &'static str)];
 
+struct Ambush {
+    test: Box<BranchTest>,
+    waiter: ProcessId,
+    reached: oneshot::Sender<(&'static str, Host)>,
+}
+
+type BranchTest = dyn FnMut(&str, u64) -> bool;
+
 thread_local! {
+    static AMBUSHES: RefCell<Vec<Ambush>> = const { RefCell::new(Vec::new()) };
     static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     /// The log lines of rare branches, each with its branch and its true time.
     static LINES: RefCell<Vec<(&'static str, Duration, Host, String)>> = const { RefCell::new(Vec::new()) };
@@ -123,16 +136,35 @@ impl Simulator for Variation {
     }
 
     fn reached(&self, branch: &'static str) {
-        count(branch);
+        reach(branch);
     }
 
-    fn observe(&self, _: &dyn std::any::Any, _: &dyn std::any::Any) {}
+    fn observe(&self, subject: &dyn Any, change: &dyn Any) {
+        if queue::running().is_alive() {
+            (self.observer)(subject, change);
+        }
+    }
 }
 
-fn count(branch: &'static str) {
-    if queue::running().is_alive() {
-        REACHED.with_borrow_mut(|reached| *reached.entry(branch).or_default() += 1);
+/// Counts that the running process has reached a branch, and tells those who wait for it.
+pub fn reach(branch: &'static str) {
+    let process = queue::running();
+    if !process.is_alive() {
+        return;
     }
+    let count = REACHED.with_borrow_mut(|reached| *reached.entry(branch).and_modify(|count| *count += 1).or_insert(1));
+    let woken = AMBUSHES.with_borrow_mut(|all| Vec::from_iter(all.extract_if(.., |it| (it.test)(branch, count))));
+    for Ambush { waiter, reached, .. } in woken {
+        let _ = reached.send((branch, process.host()));
+        waiter.schedule_woken();
+    }
+}
+
+/// Waits until a node reaches a branch that passes `test`, which also gets the number of times that it was reached.
+pub async fn ambush(test: impl FnMut(&str, u64) -> bool + 'static) -> (&'static str, Host) {
+    let (reached, result) = oneshot::channel();
+    AMBUSHES.with_borrow_mut(|all| all.push(Ambush { test: Box::new(test), waiter: queue::running(), reached }));
+    result.await.expect("an ambush stays until it is woken")
 }
 
 /// Whether a line belongs to the story: it would be in a real node's log.
@@ -151,7 +183,7 @@ impl<S: Subscriber> Layer<S> for Log {
             return trace::show(text.0);
         }
         for (branch, _) in self.0.iter().filter(|(_, sign)| !sign.is_empty() && text.0.contains(sign)) {
-            count(branch);
+            reach(branch);
             LINES.with_borrow_mut(|lines| lines.push((branch, queue::now(), queue::running().host(), text.0.clone())));
         }
         trace::tell(text.0);

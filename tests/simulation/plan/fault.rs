@@ -1,11 +1,24 @@
 //! One planned fault, and how a seed chooses the faults of a run.
 
 use super::shape::{MIRROR_NODES, Shape};
+use crate::branches;
+use crate::cluster::node::Port;
 use anyhow::ensure;
 use chaos_checker::chance::Random;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+pub const ANY_BRANCH: &str = "any";
+/// The moments at which two steps of a protocol lie close together.
+const WINDOWS: [&str; 6] = [
+    "follower proposed for the ISR",
+    "follower proposed for the ISR",
+    "leader elected",
+    "ISR below its minimum",
+    "truncation",
+    "vote saved",
+];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +39,12 @@ pub struct Fault {
     /// The end of the name of the file in which a bit flips, such as ".timeindex".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
+    /// The only port whose connections a cut or a delay hits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// The branch for which the fault waits from `at_ms` on. [`ANY_BRANCH`] prefers those that were seldom reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<String>,
     /// Whether the fault hits the second cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub mirror: bool,
@@ -58,6 +77,8 @@ pub enum Kind {
     ClockJump,
     /// Both clocks run faster or slower by `amount` parts in a million.
     ClockDrift,
+    /// Other clients use up some shares of the node's memory.
+    Shortage,
     /// Each sync of one disk takes `amount` milliseconds longer.
     SlowDisk,
     /// Another program leaves `amount` bytes of one disk.
@@ -82,11 +103,13 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     rename_all = "kebab-case",
-    expecting = "a target is a node's id, or one of \"controller\", \"others\", \"other-cluster\", \"clients\" and \"first-client\""
+    expecting = "a target is a node's id, or one of \"controller\", \"involved\", \"others\", \"other-cluster\", \"clients\" and \"first-client\""
 )]
 pub enum Target {
     /// The node that is the controller at that moment.
     Controller,
+    /// The node that has reached the branch for which the fault has waited.
+    Involved,
     /// The cluster's nodes that the fault is not `on`.
     Others,
     /// The nodes of the other cluster.
@@ -105,12 +128,20 @@ impl Fault {
         ensure!(self.at_ms.max(self.for_ms) <= 3_600_000, "at_ms and for_ms are 3600000 at most");
         ensure!(kind.is_of_bucket() == self.on.is_empty(), "each fault but those of the bucket has `on`, such as [1]");
         ensure!(kind.is_of_link() != self.to.is_empty(), "only a fault of links has `to`, and it needs one");
-        let is_node = |target: &Target| matches!(target, Target::Node(_) | Target::Controller);
+        let is_node = |target: &Target| matches!(target, Target::Node(_) | Target::Controller | Target::Involved);
         let hits_clients = self.on.iter().any(|target| matches!(target, Target::Clients | Target::FirstClient));
         ensure!(kind.is_of_link() || !hits_clients, "clients have faults only on their links");
         let is_on_one_node = matches!(&self.on[..], [target] if is_node(target));
         ensure!(is_on_one_node || !kind.takes_data(), "a fault that takes data is `on` one node");
         ensure!(self.file.is_none() || kind == Kind::Flip, "only a flip has a `file`");
+        ensure!(
+            self.port.is_none() || (kind.is_of_link() && kind != Kind::Reset),
+            "only a cut or a delay has a `port`"
+        );
+        let is_known = |name: &String| name == ANY_BRANCH || branches::names().any(|known| known == name);
+        ensure!(self.when.iter().all(is_known), "`when` is \"any\" or a name in branches.rs");
+        let needs_branch = self.on.iter().chain(&self.to).any(|target| *target == Target::Involved);
+        ensure!(self.when.is_some() || !needs_branch, "only a fault with `when` has an \"involved\" node");
         match kind {
             Kind::Flip => ensure!(
                 self.amount == 0 || (self.amount == 1 && self.file.is_none()),
@@ -156,6 +187,7 @@ pub(super) fn generate(
     has_mirror: bool,
 ) -> Vec<Fault> {
     let gap_ms = *chance.choose(&[300, 600, 600, 1_200, 2_500]);
+    let waits_one_in = *chance.choose(&[1_000, 4, 2]);
     let (mut faults, mut at_ms) = (Vec::<Fault>::new(), chance.between(1, 1_000));
     while at_ms < seconds * 1_000 && !kinds.is_empty() {
         let longest_ms = *chance.choose(&[50, 500, 500, 2_000, 2_000, 4_000, 10_000]);
@@ -169,6 +201,10 @@ pub(super) fn generate(
             to: Vec::new(),
             amount: amount(chance, kind),
             file: None,
+            port: None,
+            when: chance
+                .one_in(waits_one_in)
+                .then(|| if chance.one_in(2) { ANY_BRANCH } else { chance.choose(&WINDOWS) }.into()),
             mirror,
         };
         aim(chance, &mut fault, if mirror { MIRROR_NODES } else { shape.nodes.len() }, has_mirror);
@@ -201,7 +237,7 @@ pub(super) fn generate_lasting(chance: &mut Random, kinds: &[Kind], shape: &Shap
     };
     let amount = if kind == SlowDisk { chance.between(50, 700) as i64 } else { 0 };
     let at_ms = (seconds * 1_000).saturating_sub(chance.between(1, 5_000));
-    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount, file: None, mirror: false })
+    Some(Fault { at_ms, for_ms: 0, kind, on, to, amount, file: None, port: None, when: None, mirror: false })
 }
 
 fn amount(chance: &mut Random, kind: Kind) -> i64 {
@@ -233,8 +269,9 @@ fn aim(chance: &mut Random, fault: &mut Fault, nodes: usize, has_mirror: bool) {
     fault.on = match chance.between(0, 12) {
         _ if fault.kind.is_of_bucket() => return,
         0..3 => vec![Target::Controller],
+        6.. if fault.when.is_some() => vec![Target::Involved],
         3 if !takes_data => chance.some(&all, 2),
-        4 if matches!(fault.kind, Kill | PowerCut | Term | SlowDisk | FullDisk | Reset) => all.clone(),
+        4 if matches!(fault.kind, Kill | PowerCut | Term | Shortage | SlowDisk | FullDisk | Reset) => all.clone(),
         _ => chance.some(&all, 1),
     };
     if fault.kind.is_of_link() {
@@ -246,6 +283,9 @@ fn aim(chance: &mut Random, fault: &mut Fault, nodes: usize, has_mirror: bool) {
             5 => vec![Target::Clients],
             _ => vec![Target::Others],
         };
+        if fault.kind != Reset && !fault.to.contains(&Target::Clients) && fault.to != [Target::OtherCluster] {
+            fault.port = *chance.choose(&[None, None, Some(Port::Cluster as u16), Some(Port::Replica as u16)]);
+        }
         if matches!(fault.kind, CutOneWay | DelayOneWay) && chance.one_in(2) {
             std::mem::swap(&mut fault.on, &mut fault.to);
         }

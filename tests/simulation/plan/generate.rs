@@ -16,6 +16,7 @@ const JOINING_MAX: usize = 3;
 /// the newest level. `expiry` would let the offsets and the empty groups of its rivals expire.
 /// `crossing` has a link and a recovery of its own.
 const RIVALS: &[(&str, &str)] = &[
+    ("upgrade", "unclean"),
     ("upgrade", "tier"),
     ("upgrade", "schemas"),
     ("upgrade", "delays"),
@@ -27,6 +28,7 @@ const RIVALS: &[(&str, &str)] = &[
     ("expiry", "queue"),
     ("expiry", "jobs"),
     ("expiry", "link"),
+    ("expiry", "unclean"),
     ("expiry", "tier"),
     ("expiry", "recovery"),
     ("expiry", "crossing"),
@@ -174,9 +176,10 @@ impl Plan {
         ensure!(self.bug.iter().all(is_known), "the plan names an unknown bug; --help lists them");
         self.shape.check()?;
         for name in &self.reaches {
-            ensure!(branches::ALL.iter().any(|(known, _)| known == name), "{name:?} is not in the list of branches.rs");
+            ensure!(branches::names().any(|known| known == name), "{name:?} is not in the list of branches.rs");
         }
-        let is_on_one_id = |fault: &Fault| matches!(fault.on[..], [Target::Node(_)]) && !fault.mirror;
+        let is_on_one_id =
+            |fault: &Fault| matches!(fault.on[..], [Target::Node(_)]) && !fault.mirror && fault.when.is_none();
         ensure!(self.lasting.iter().all(is_on_one_id), "the lasting fault is `on` one node's id, such as [1]");
         self.faults.iter().chain(&self.lasting).try_for_each(|fault| {
             let checked = fault.check().and_then(|()| self.check_possible(fault));

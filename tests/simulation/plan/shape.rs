@@ -64,6 +64,7 @@ const CONFIGS: &[(&str, &[&str])] = &[
 const LIMITS: &[(&str, &[u64])] = &[
     ("aborted rows", &[4, 1, 2_048]),
     ("balancer pause percent", &[10, 30, 100]),
+    ("buffer divisor", &[1, 1, 100, 1_000]),
     ("compaction pace bytes", &[4_000, 1_000, 256 << 10]),
     ("direct bytes", &[1, 600, 64 << 10]),
     ("first producer epoch", &[0, 32_750, 32_763]),
@@ -74,6 +75,7 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("key map bytes", &[1 << 20, 300]),
     ("lanes", &[1, 2, 3]),
     ("logs that share syncs", &[256, 2]),
+    ("memory", &[16 << 30, 256 << 20, 128 << 20]),
     ("open files", &[1 << 20, 64]),
     ("retention minute ms", &[2_000, 1_000, 4_000]),
     ("schedule block records", &[2, 8, 1_024]),

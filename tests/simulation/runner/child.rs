@@ -5,7 +5,7 @@ use crate::machine::seam::{self, Variation};
 use crate::machine::trace::{self, Verbosity};
 use crate::plan::Plan;
 use crate::report::{self, Failure, Report};
-use crate::{branches, director};
+use crate::{branches, director, inside};
 use anyhow::{Context, ensure};
 use clap::Args;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -102,7 +102,7 @@ pub fn play_if_asked() {
     });
     let bug = plan.bug.clone().map(|name| &*name.leak());
     seam::install(
-        Variation { bug, limits: plan.shape.limits.clone() },
+        Variation { bug, limits: plan.shape.limits.clone(), observer: inside::observe },
         branches::ALL,
         log.parse().expect("the parent has checked it"),
     );

@@ -99,8 +99,7 @@ impl Totals {
         println!("faults: {}\nchecked: {}", list(faults), list(work));
         println!("excused: {}\nruns that used each excuse: {}", list(excuses), list(&self.excused_runs));
         println!("runs that reached each rare branch: {}", list(reached));
-        let missed =
-            Vec::from_iter(branches::ALL.iter().map(|(name, _)| *name).filter(|name| !reached.contains_key(*name)));
+        let missed = Vec::from_iter(branches::names().filter(|name| !reached.contains_key(*name)));
         println!("branches that no run reached: {}", if missed.is_empty() { "none".into() } else { missed.join(", ") });
     }
 

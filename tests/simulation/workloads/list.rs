@@ -34,6 +34,7 @@ const ALL: &[Workload] = &[
     Workload { name: "health", configure: |_| {}, play: |run| Box::pin(super::health::play(run)) },
     Workload { name: "link", configure: super::link::configure, play: |run| Box::pin(super::link::play(run)) },
     Workload { name: "recovery", configure: |_| {}, play: |run| Box::pin(super::recovery::play(run)) },
+    Workload { name: "unclean", configure: |_| {}, play: |run| Box::pin(super::unclean::play(run)) },
     Workload { name: "upgrade", configure: |_| {}, play: |run| Box::pin(super::upgrade::play(run)) },
     Workload { name: "schemas", configure: super::schemas::configure, play: |run| Box::pin(super::schemas::play(run)) },
     Workload { name: "delays", configure: |_| {}, play: |run| Box::pin(super::delays::play(run)) },

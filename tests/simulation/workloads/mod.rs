@@ -23,6 +23,7 @@ mod table;
 mod tier;
 mod topics;
 mod transactions;
+mod unclean;
 mod upgrade;
 
 pub use self::list::{names, of};

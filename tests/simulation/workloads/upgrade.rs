@@ -6,7 +6,6 @@ use crate::clients::client::Client;
 use crate::cluster::node::{Node, TOO_OLD_SIGN};
 use crate::machine::process::Death;
 use crate::machine::{self, seam};
-use crate::plan::fault::Kind;
 use crate::report::{self, fail};
 use crate::run::{Phase, Run, within};
 use highwater_client::messages::text;
@@ -173,7 +172,7 @@ impl Operator {
         self.roll(false).await;
         within(STEP_MAX, "the upgrade was not finalized", async || self.finalize(&cluster.nodes()[0]).await).await;
         within(STEP_MAX, "the new feature did not work", async || self.use_new_feature().await).await;
-        checks::agreement(cluster, self.run.plan.has_fault(Kind::Flip)).await;
+        checks::agreement(cluster).await;
     }
 
     pub(super) async fn roll(&self, is_older: bool) {

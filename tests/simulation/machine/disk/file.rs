@@ -43,6 +43,8 @@ pub(super) struct File {
     visible: Content,
     durable: Content,
     unsynced: Vec<Change>,
+    /// The bytes of the last write that was synced.
+    last_synced: Range<usize>,
     /// Bytes below this position are not in the page cache.
     pub cold_bytes: usize,
     pub allocated_bytes: u64,
@@ -76,6 +78,9 @@ impl File {
     }
 
     pub(super) fn sync(&mut self) {
+        if let Some(Change::Write(position, bytes)) = self.unsynced.last() {
+            self.last_synced = *position..position + bytes.len();
+        }
         self.unsynced.drain(..).for_each(|change| self.durable.apply(&change));
     }
 
@@ -112,6 +117,10 @@ impl File {
         for content in [&mut self.visible, &mut self.durable] {
             content.bytes.iter_mut().skip(position).take(1).for_each(|byte| *byte ^= 1 << bit);
         }
+    }
+
+    pub(super) fn last_synced(&self) -> &[u8] {
+        self.durable.bytes.get(self.last_synced.clone()).unwrap_or_default()
     }
 
     /// Returns the bytes that readers see, or those of the disk, without the zeros that were never written.

@@ -13,4 +13,4 @@ mod tree;
 
 pub use self::calls::Renamed;
 pub use self::table::of;
-pub use self::tree::{Disk, Mount};
+pub use self::tree::{Disk, Mishap, Mount};

@@ -50,6 +50,19 @@ pub struct Disk {
     inodes: Vec<(usize, Node)>,
     pub mounts: Vec<Mount>,
     pub(super) boots: u64,
+    pub mishaps: Vec<Mishap>,
+}
+
+/// An event that may have taken or changed stored bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mishap {
+    PowerCut,
+    /// A bit has flipped in this file.
+    Flipped(PathBuf),
+    /// The disk at this mount point has begun to fail.
+    Failed(PathBuf),
+    /// The disk at this mount point was replaced by an empty one.
+    Replaced(PathBuf),
 }
 
 impl Mount {
@@ -60,12 +73,14 @@ impl Mount {
 
 impl Disk {
     pub(super) fn new() -> Disk {
-        Disk { inodes: vec![(0, Node::Directory(Directory::default()))], mounts: Vec::new(), boots: 0 }
+        let inodes = vec![(0, Node::Directory(Directory::default()))];
+        Disk { inodes, mounts: Vec::new(), boots: 0, mishaps: Vec::new() }
     }
 
     /// Mounts an empty file system at `/name`, in the place of the one that is there. Returns its number.
     pub fn mount(&mut self, name: &str, mount: Mount) -> usize {
         let number = self.mount_number(&Path::new("/").join(name)).unwrap_or(self.mounts.len());
+        self.mishaps.extend((number < self.mounts.len()).then(|| Mishap::Replaced(Path::new("/").join(name))));
         self.mounts.splice(number..self.mounts.len().min(number + 1), [mount]);
         self.inodes.push((number, Node::Directory(Directory::default())));
         self.change(ROOT, vec![(name.to_string(), Some(self.inodes.len() - 1))]);
@@ -99,18 +114,48 @@ impl Disk {
         }
     }
 
+    /// Returns the names in a directory, in order.
+    pub fn names_in(&self, directory: &Path) -> impl DoubleEndedIterator<Item = &str> {
+        self.find(directory).and_then(|inode| self.names(inode)).into_iter().flat_map(Names::keys).map(String::as_str)
+    }
+
+    /// Whether every power cut would leave this path.
+    pub fn is_durable(&self, path: &Path) -> bool {
+        self.find_durable(path).is_some()
+    }
+
+    /// Whether every power cut would leave these bytes in one of these files.
+    pub fn has_durably(&self, paths: &[&Path], bytes: &[u8]) -> bool {
+        let files = paths.iter().filter_map(|path| match self.node(self.find_durable(path)?) {
+            Node::File(file) => Some(file),
+            Node::Directory(_) => None,
+        });
+        let (files, finder) = (Vec::from_iter(files), memchr::memmem::Finder::new(bytes));
+        let mut parts = files.iter().map(|file| file.last_synced()).chain(files.iter().map(|file| file.written(true)));
+        parts.any(|part| finder.find(part).is_some())
+    }
+
+    fn find_durable(&self, path: &Path) -> Option<usize> {
+        path.iter().skip(1).try_fold(ROOT, |inode, name| match self.node(inode) {
+            Node::Directory(names) => names.durable.get(name.to_str()?).copied(),
+            Node::File(_) => None,
+        })
+    }
+
     /// Returns the length of a file, or 0 if there is none.
     pub fn length(&mut self, path: &Path) -> usize {
         self.find(path).and_then(|inode| self.file(inode)).map_or(0, |file| file.length())
     }
 
     pub fn flip_bit(&mut self, path: &Path, position: usize, bit: u8) -> Result<()> {
+        self.mishaps.push(Mishap::Flipped(path.into()));
         self.file(self.find(path)?).map(|file| file.flip(position, bit))
     }
 
     /// Undoes some or all of the unsynced changes, empties the page cache, and changes the boot id.
     pub(in crate::machine) fn lose_power(&mut self) {
         self.boots += 1;
+        self.mishaps.push(Mishap::PowerCut);
         self.rewind([Survival::None, Survival::Some, Survival::Some, Survival::All][queue::between(0..4) as usize]);
     }
 

@@ -5,7 +5,6 @@ use super::ledger::Kind;
 use super::operator::{Operator, PLAIN, named_offsets};
 use crate::clients::reader::{EARLIEST, LATEST};
 use crate::report;
-use crate::workloads::commands::view::stores_purges;
 use highwater_proto::admin::*;
 use std::collections::BTreeSet;
 use tonic::Code;
@@ -105,11 +104,6 @@ impl Operator {
         let ledger = self.chance.choose(&plain);
         let end = (ledger.acked_end.get() - *self.chance.choose(&[0, 1, 5, 30])).max(0);
         ledger.purged_end.set(ledger.purged_end.get().max(end));
-        // A mirror stores the start that it has followed only afterwards, so its next leader may miss the purge.
-        let source = (!stores_purges(&self.source.cluster).await).then_some(&self.source.cluster);
-        for cluster in source.into_iter().chain([&self.mirror.cluster]) {
-            cluster.purged.borrow_mut().insert((PLAIN.into(), ledger.partition), ledger.purged_end.get());
-        }
         let (name, partitions) = (PLAIN.into(), vec![ledger.partition]);
         let request = PurgeTopicRequest { name, partitions, before_offset: Some(end), forwarded: false };
         let _ = self.source.purge(&request).await;

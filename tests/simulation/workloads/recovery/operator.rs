@@ -2,6 +2,7 @@
 
 use crate::clients::client::Client;
 use crate::cluster::node::Node;
+use crate::inside;
 use crate::report::{self, fail};
 use crate::run::within;
 use highwater_proto::admin::recovery_client::RecoveryClient;
@@ -74,6 +75,7 @@ pub async fn open_lost_partitions(node: &Node, report: &RecoveryReport) {
         if partitions.is_empty() {
             continue;
         }
+        inside::allow_unclean_election(&topic.name);
         let request = ElectLeadersRequest { topic: topic.name.clone(), partitions, unclean: true };
         within(RECOVERY_MAX, format_args!("the lost partitions of {} were not opened", topic.name), async || {
             let elected = TopicsClient::new(node.admin(CALL_TIMEOUT)).elect_leaders(request.clone()).await;

@@ -9,7 +9,6 @@ use crate::clients::reader::{LATEST, Reader};
 use crate::clients::transactional::{Protocol, TransactionalId, TransactionalProducer};
 use crate::cluster::Cluster;
 use crate::machine;
-use crate::plan::fault::Kind;
 use crate::report::{self, fail};
 use crate::run::{Run, within};
 use crate::workloads::{clocks, hold};
@@ -120,7 +119,7 @@ impl Story {
             }
         })
         .await;
-        checks::agreement(cluster, run.plan.has_fault(Kind::Flip)).await;
+        checks::agreement(cluster).await;
         join_all(self.ledgers.iter().map(Ledger::check_all)).await;
         watch.abort();
         report.token

@@ -59,7 +59,7 @@ pub async fn go_on(site: &Rc<Site>, slower_operator: impl Future<Output = ()>) {
     hold::release(&cluster.nodes()[0]).await;
     futures::join!(slower_operator, load::run(site, unrest::disturb(site, &mut chance)));
     load::check_at_rest(site).await;
-    checks::agreement(cluster, false).await;
+    checks::agreement(cluster).await;
     checks::clean_stop(cluster).await;
 }
 

@@ -146,10 +146,6 @@ impl Operator {
         let Some(topic) = &self.topic else { return };
         for partition in &topic.partitions {
             let id = log_id(topic, partition.partition);
-            if let Some(unstored) = self.purges.unstored.get(&partition.partition) {
-                let reach = self.purges.reach(id).min(*unstored);
-                self.run.cluster.purged.borrow_mut().insert((TOPIC.into(), partition.partition), reach);
-            }
             partition.offsets.into_iter().for_each(|offsets| self.purges.check_start(id, offsets.log_start));
         }
     }

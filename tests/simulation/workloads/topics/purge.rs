@@ -11,8 +11,6 @@ use std::collections::BTreeMap;
 /// The records that purges may have removed.
 #[derive(Default)]
 pub struct Purges {
-    /// The highest offset of the purges that were sent below feature level 6, by partition. The image stores none.
-    pub unstored: BTreeMap<i32, i64>,
     /// The highest log start that a purge has reported.
     reported: BTreeMap<LogId, i64>,
     /// The highest offset of the purges that may still come, by partition. They hit any topic of the name.
@@ -61,9 +59,6 @@ impl Purges {
         for partition in 0..super::traffic::PARTITIONS_MAX {
             let is_named = request.partitions.is_empty() || request.partitions.contains(&partition);
             let is_unsure = results.clone().any(|result| result.partition == partition && result.log_start.is_none());
-            if is_named && !purge.is_stored {
-                self.unstored.entry(partition).and_modify(|known| *known = limit.max(*known)).or_insert(limit);
-            }
             if is_named && (outcome.open > 0 || is_unsure || topic.is_none()) {
                 self.open.entry(partition).and_modify(|open| *open = limit.max(*open)).or_insert(limit);
             }

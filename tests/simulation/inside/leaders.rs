@@ -1,0 +1,87 @@
+//! Checks the decisions of a leader (replication.md, rules 1 to 4 and 6).
+
+use super::log_start;
+use super::model::{Leadership, Partition};
+use crate::machine::{self, seam};
+use crate::report;
+use highwater_ids::Offset;
+use highwater_log::partition::log::PartitionLog;
+use highwater_replica::view::{FollowerView, LeaderView, ReplicaView};
+use std::time::Duration;
+
+/// A leader believes a follower that repeats an old log start for three seconds, by a clock that may be fast.
+const OLD_START_PATIENCE: Duration = Duration::from_secs(2);
+
+pub(super) fn check(
+    partition: &mut Partition,
+    log: &PartitionLog,
+    view: &ReplicaView,
+    leader: &LeaderView,
+    has_high_watermark_risen: bool,
+) {
+    let before = partition.replica(view.broker).leadership.take().unwrap_or_else(|| begin(partition, log, view));
+    let (me, high) = (view.broker, view.high_watermark);
+    for follower in &leader.followers {
+        let is_new = follower.end.is_some() && follower.end != before.follower_ends.get(&follower.broker).copied();
+        if is_new {
+            check_acknowledgement(partition, view, leader, follower);
+        }
+        let (broker, end) = (follower.broker, follower.end);
+        if leader.additions.contains(&broker) && !before.additions.contains(&broker) {
+            seam::reach("follower proposed for the ISR");
+            if end < Some(high.max(before.epoch_start)) {
+                let known = format!("high watermark {high}, start of the epoch {}", before.epoch_start);
+                partition.fail("joins too early", format_args!("{me} proposes {broker} at {end:?}; {known}"));
+            }
+        }
+        let is_waited_for = leader.isr.contains(&broker) || leader.additions.contains(&broker);
+        if has_high_watermark_risen && is_waited_for && end < Some(high) {
+            partition.fail("committed too early", format_args!("{me} commits {high}, and has {broker} at {end:?}"));
+        }
+    }
+    if has_high_watermark_risen && leader.isr.len() < leader.min_isr {
+        partition.fail("committed too early", format_args!("{me} commits {high} with the ISR {:?}", leader.isr));
+    }
+    let follower_ends = leader.followers.iter().filter_map(|it| Some((it.broker, it.end?))).collect();
+    partition.replica(me).leadership =
+        Some(Leadership { additions: leader.additions.clone(), follower_ends, ..before });
+}
+
+/// Checks a replica that has just begun to lead.
+fn begin(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) -> Leadership {
+    seam::reach("leader elected");
+    let (replica, epoch) = (&partition.replicas[&view.broker], view.leader_epoch);
+    let earlier = partition.eras.get(&replica.era).filter(|era| era.epoch < epoch);
+    let committed_end = earlier.map_or(Offset::ZERO, |era| era.committed.end());
+    if partition.leaders.entry(epoch).or_insert((replica.process, committed_end)).0 != replica.process {
+        partition.fail("two leaders", format_args!("{} is the second process in epoch {epoch}", replica.host));
+    }
+    if let Some(era) = earlier
+        && !replica.holds(era.committed)
+    {
+        let own = replica.describe();
+        partition
+            .fail("leader lacks records", format_args!("{own}, and leads epoch {epoch} without {}", era.committed));
+    }
+    log_start::check_purges(partition, log, view);
+    Leadership { epoch_start: log.log_end(), additions: Vec::new(), follower_ends: Default::default() }
+}
+
+/// Checks that the follower has stored the records for which the leader now counts it.
+fn check_acknowledgement(partition: &Partition, view: &ReplicaView, leader: &LeaderView, follower: &FollowerView) {
+    let (own, epoch, end) =
+        (&partition.replicas[&view.broker], view.leader_epoch, follower.end.unwrap_or(Offset::ZERO));
+    let replica = partition.replicas.get(&follower.broker);
+    // The follower may have moved on since it sent the fetch.
+    let Some(replica) = replica.filter(|it| it.epoch > epoch || (it.epoch == epoch && it.stored_end >= end)) else {
+        let known = replica.map(|replica| format!("{} in epoch {}", replica.describe(), replica.epoch));
+        partition.fail("false acknowledgement", format_args!("{} counts {end} in epoch {epoch}; {known:?}", own.host));
+    };
+    if follower.log_start < own.start && !view.is_tiered && !leader.isr.contains(&follower.broker) {
+        if machine::now() < own.start_since.max(replica.epoch_since) + OLD_START_PATIENCE {
+            let start = follower.log_start;
+            partition.fail("joins too early", format_args!("{} counts from {start}; {}", replica.host, own.describe()));
+        }
+        report::excuse("a follower has repeated an old log start for seconds");
+    }
+}

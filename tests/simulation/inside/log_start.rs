@@ -1,0 +1,41 @@
+//! Checks that a log's start rises only for a reason, and that a new leader has carried out all purges (rule 14).
+
+use super::model::Partition;
+use crate::machine::{self, seam};
+use highwater_log::partition::log::PartitionLog;
+use highwater_metadata::levels::Feature;
+use highwater_platform::clock;
+use highwater_replica::view::ReplicaView;
+
+pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
+    seam::reach("log start raised");
+    partition.replica(view.broker).start_since = machine::now();
+    let (replica, start, config) = (&partition.replicas[&view.broker], log.log_start(), log.config());
+    if start <= partition.deletable_end {
+        return;
+    }
+    // Links and schedules store no purge, and neither does a cluster below level 6.
+    let may_be_purged =
+        view.is_mirror || view.image.schedule_target(&view.topic).is_some() || !view.image.allows(Feature::Forks);
+    let last = replica.tip.and_then(|tip| tip.up_to(start));
+    let age_ms = last.map_or(i64::MAX, |last| clock::wall_ms().saturating_sub(last.header.max_timestamp_ms));
+    let is_old = config.retention_ms >= 0 && age_ms > config.retention_ms;
+    let is_far = u64::try_from(config.retention_bytes).is_ok_and(|bytes| log.size_bytes() >= bytes);
+    if view.is_tiered || !(may_be_purged || (config.delete && (is_old || is_far))) {
+        let (own, end) = (replica.describe(), partition.deletable_end);
+        partition.fail("deleted too early", format_args!("{own}; only the records below {end} are purged or uploaded"));
+    }
+    partition.deletable_end = start;
+}
+
+pub(super) fn check_purges(partition: &Partition, log: &PartitionLog, view: &ReplicaView) {
+    let replica = &partition.replicas[&view.broker];
+    // The image has the start of a tiered partition.
+    for purge in view.image.purges.of(log.id()).iter().filter(|it| it.epoch < view.leader_epoch && !view.is_tiered) {
+        let first =
+            replica.tip.filter(|_| replica.start < replica.end.min(purge.offset)).map(|tip| tip.at(replica.start));
+        if first.is_some_and(|first| first.header.leader_epoch <= purge.epoch) {
+            partition.fail("purged record returned", format_args!("{} leads after {purge:?}", replica.describe()));
+        }
+    }
+}

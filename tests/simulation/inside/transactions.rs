@@ -1,0 +1,161 @@
+//! Checks the committed batches and markers of transactions against the committed records of their coordinators
+//! (docs/internals/transactions.md, rule 1).
+
+use super::batch::{Batch, Record};
+use super::model::{Partition, Partitions};
+use crate::machine::seam;
+use crate::report;
+use bytes::Buf;
+use highwater_ids::{ProducerEpoch, ProducerId, TopicPartition};
+use highwater_metadata::group_partition::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use highwater_records::control::Outcome;
+use highwater_replica::view::ReplicaView;
+use highwater_transaction::types::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+#[derive(Default)]
+pub(super) struct Coordinators {
+    /// The newest committed record of each transactional id, by its key.
+    ids: BTreeMap<Vec<u8>, Transaction>,
+    /// The transactions that are open in a partition, unless a link has copied them.
+    open: BTreeSet<(ProducerId, TopicPartition)>,
+    /// The producer, the epoch and the state of all committed records.
+    past: BTreeSet<(i64, u8, i16)>,
+    /// The key and the offset of all committed records of `__consumer_offsets`.
+    offsets: BTreeSet<(Vec<u8>, i64)>,
+    /// The ids of idempotent producers that clients have got.
+    pub given_ids: BTreeSet<i64>,
+    /// The commits in a partition of a coordinator are no longer seen.
+    pub is_blind: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Transaction {
+    producer: ProducerId,
+    epoch: ProducerEpoch,
+    state: State,
+    partitions: BTreeSet<(String, i32)>,
+}
+
+impl Coordinators {
+    /// Checks a batch that was just committed in the partition `id`.
+    pub(super) fn check(
+        &mut self,
+        partitions: &Partitions,
+        id: TopicPartition,
+        batch: &'static Batch,
+        view: &ReplicaView,
+    ) {
+        let records = if *view.topic == *OFFSETS_TOPIC { batch.records() } else { &[] };
+        let offset_of = |record: &Record| Some((record.key.clone()?, record.value.as_ref()?.get(2..10)?.get_i64()));
+        self.offsets.extend(records.iter().filter_map(offset_of));
+        let checked = match &*view.topic {
+            TRANSACTIONS_TOPIC => batch.records().iter().try_for_each(|record| {
+                let next = record.value.as_deref().and_then(decode);
+                self.take_record(partitions, record.key.clone().unwrap_or_default(), next, view)
+            }),
+            _ if batch.header.is_transactional() && !view.is_mirror => self.take_batch(&partitions[&id], id, batch),
+            _ => Ok(()),
+        };
+        let Err(why) = checked else { return };
+        // After a loss, leaders abort the transactions that no coordinator knows, and a marker may be gone.
+        let is_concerned =
+            |partition: &&Partition| partition.topic == TRANSACTIONS_TOPIC || partition.topic == *view.topic;
+        if !partitions.values().filter(is_concerned).any(Partition::has_forked) {
+            partitions[&id].fail("transaction out of step", format_args!("{batch} {why}"));
+        }
+        report::excuse("a transaction has lost records in a fork");
+    }
+
+    pub(super) fn has_had(&self, producer: i64, mut epochs: RangeInclusive<i16>, state: State) -> bool {
+        self.is_blind || epochs.any(|epoch| self.past.contains(&(producer, state as u8, epoch)))
+    }
+
+    pub(super) fn has_offset(&self, group: &str, topic: &str, partition: i32, offset: i64) -> bool {
+        let text = |text: &str| [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat();
+        let key = [vec![0, 1], text(group), text(topic), partition.to_be_bytes().into()].concat();
+        self.is_blind || self.offsets.contains(&(key, offset))
+    }
+
+    fn take_batch(&mut self, partition: &Partition, id: TopicPartition, batch: &Batch) -> Result<(), String> {
+        let (producer, epoch) = (batch.header.producer_id, batch.header.producer_epoch);
+        let known = self.ids.values().find(|known| known.producer == producer);
+        let is_added = |known: &&Transaction| known.partitions.contains(&(partition.topic.clone(), partition.number));
+        let fits = match (batch.marker(), known.filter(is_added)) {
+            // A marker may be repeated, and may end a transaction of another cluster.
+            (Some(_), _) if !self.open.remove(&(producer, id)) => true,
+            (Some(Outcome::Commit), Some(known)) => known.state == State::PrepareCommit && known.epoch == epoch,
+            (Some(Outcome::Abort), Some(known)) => known.state == State::PrepareAbort && known.epoch == epoch,
+            // A late batch may come between the decision and the marker.
+            (None, Some(known)) if known.state != State::Ongoing => known.state.is_unfinished() && epoch <= known.epoch,
+            (None, Some(known)) => epoch == known.epoch,
+            (_, None) => false,
+        };
+        self.open.extend((!batch.header.is_control()).then_some((producer, id)));
+        if fits { Ok(()) } else { Err(format!("of producer {producer} in epoch {epoch} does not fit {known:?}")) }
+    }
+
+    fn take_record(
+        &mut self,
+        partitions: &Partitions,
+        key: Vec<u8>,
+        next: Option<Transaction>,
+        view: &ReplicaView,
+    ) -> Result<(), String> {
+        let before = self.ids.remove(&key);
+        self.past.extend(next.iter().map(|next| (next.producer.0, next.state as u8, next.epoch.0)));
+        self.ids.extend(next.clone().map(|next| (key, next)));
+        if !follows(before.as_ref(), next.as_ref()) {
+            return Err(format!("has {next:?} after {before:?}"));
+        }
+        let (Some(before), Some(next)) = (before, next) else { return Ok(()) };
+        if next.state.is_unfinished() {
+            if next.state != State::Ongoing {
+                seam::reach("transaction decided");
+            }
+            return Ok(());
+        }
+        let needs_marker = |(producer, id): &&(ProducerId, TopicPartition)| {
+            *producer == before.producer && view.image.partition(*id).is_some() && !partitions[id].has_forked()
+        };
+        let open = self.open.iter().find(needs_marker).map(|(_, id)| &partitions[id]);
+        open.map_or(Ok(()), |it| Err(format!("ends {before:?} before its marker in {}-{}", it.topic, it.number)))
+    }
+}
+
+/// Whether a coordinator may write `next` after `before`. `None` is a tombstone, or an unknown id.
+fn follows(before: Option<&Transaction>, next: Option<&Transaction>) -> bool {
+    use State::*;
+    let (Some(before), Some(next)) = (before, next) else {
+        return before.is_none_or(|before| !before.state.is_unfinished())
+            && next.is_none_or(|next| next.state == Empty);
+    };
+    let is_same_id = before.producer == next.producer;
+    let is_same = is_same_id && before.epoch == next.epoch;
+    let is_later = !is_same_id || before.epoch < next.epoch;
+    match (before.state, next.state) {
+        (Ongoing, Ongoing) => is_same && next.partitions.is_superset(&before.partitions),
+        (Ongoing, PrepareCommit | PrepareAbort) => {
+            is_same_id && (is_same || is_later) && next.partitions == before.partitions
+        }
+        (PrepareCommit, CompleteCommit) | (PrepareAbort, CompleteAbort) => is_same || !is_same_id,
+        (Empty | CompleteCommit | CompleteAbort, Ongoing) => is_same,
+        (Empty | CompleteCommit | CompleteAbort, Empty | PrepareAbort | CompleteAbort) => is_later,
+        _ => false,
+    }
+}
+
+/// Reads the first fields of a value of version 1. No length in a simulation needs more than one byte.
+fn decode(value: &[u8]) -> Option<Transaction> {
+    let mut rest = value.strip_prefix(&[0, 1])?;
+    let (producer, epoch, _timeout_ms) = (ProducerId(rest.get_i64()), ProducerEpoch(rest.get_i16()), rest.get_i32());
+    let (state, mut partitions) = (State::ALL[usize::from(rest.get_u8())], BTreeSet::new());
+    for _ in 1..rest.get_u8() {
+        let length = usize::from(rest.get_u8()) - 1;
+        let topic = String::from_utf8_lossy(rest.split_off(..length)?).into_owned();
+        partitions.extend((1..rest.get_u8()).map(|_| (topic.clone(), rest.get_i32())));
+        let _no_tags = rest.get_u8();
+    }
+    Some(Transaction { producer, epoch, state, partitions })
+}
