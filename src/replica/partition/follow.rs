@@ -86,6 +86,7 @@ impl Partition {
                 let filled = state.repair(self, actions, |repair| repair.fill(batches.as_ref(), asked, gaps_end));
                 return filled.ok_or(FollowError::Superseded)?;
             }
+            drop_uncompared(state, epoch, asked, fetched.log_start.min(fetched.high_watermark))?;
             state.role.note_leader_log(epoch, fetched.log_start, fetched.compaction.removed_tombstones_end);
             actions.tier = state.tier.is_none() && self.missing_head_in(state).is_some();
             let mut flush = false;
@@ -265,6 +266,27 @@ impl Partition {
         self.is_truncating.store(false, Ordering::Release);
         done
     }
+}
+
+/// Empties a log that ends where the leader's begins, unless all its records are known to be committed. The leader has
+/// no record to compare them with. They would be deleted anyway, but their producers and transactions would stay.
+fn drop_uncompared(
+    state: &mut PartitionState,
+    epoch: LeaderEpoch,
+    asked: Offset,
+    leader_start: Offset,
+) -> Result<(), FollowError> {
+    // The leader of a tiered partition compares with the bucket.
+    if asked != leader_start || state.tier.is_some() || state.role.leader_log().is_some() {
+        return Ok(());
+    }
+    let log = following(&mut state.log, &state.role, epoch)?;
+    let is_committed = state.watermarks.high() == asked && !state.role.is_unclean_since(log);
+    if log.log_end() == asked && log.log_start() < asked && !is_committed && epoch_before(log, asked) != epoch {
+        log.restart_at(asked)?;
+        state.watermarks.fit(log);
+    }
+    Ok(())
 }
 
 /// Whether this is a mirror without a committed record. Its high watermark may then be the start of the source's log, to
