@@ -165,7 +165,7 @@ impl Controller {
                 self.commit_with_retries(partitions, plan).await
             }
             Intent::ElectUnclean { partitions } => {
-                let elections = self.unclean_elections(&image, &partitions).await;
+                let elections = self.unclean_elections(&image, &partitions).await?;
                 self.commit_results(&image, elections_plan(elections.into_iter())).await
             }
             Intent::AlterReassignments { wishes, keep_replication_factor } => {
@@ -318,14 +318,14 @@ impl Controller {
         &self,
         image: &Image,
         partitions: &[TopicPartition],
-    ) -> Vec<Result<Election, IntentError>> {
+    ) -> Result<Vec<Result<Election, IntentError>>, ControllerError> {
         let replicas_to_ask: Vec<_> = partitions.iter().map(|id| (*id, unclean::replicas_to_ask(image, *id))).collect();
         let mut asked = Vec::new();
         for (id, brokers) in &replicas_to_ask {
             asked.extend(brokers.iter().flatten().map(|broker| (*broker, *id)));
         }
         let told = self.ask_replica_states(asked).await;
-        replicas_to_ask
+        let elections: Vec<_> = replicas_to_ask
             .into_iter()
             .map(|(id, brokers)| {
                 let states = told.iter().filter_map(|(broker, states)| {
@@ -333,7 +333,23 @@ impl Controller {
                 });
                 unclean::choose(image, id, &brokers?, &states.collect())
             })
-            .collect()
+            .collect();
+        self.store_doubtful_tails(image, elections.iter().flatten(), &told).await?;
+        Ok(elections)
+    }
+
+    async fn store_doubtful_tails(
+        &self,
+        image: &Image,
+        elections: impl Iterator<Item = &Election>,
+        told: &BTreeMap<BrokerId, Vec<ReplicaState>>,
+    ) -> Result<(), ControllerError> {
+        let forks = Vec::from_iter(elections.filter_map(|election| unclean::doubtful_tail(image, election, told)));
+        for forks in forks.chunks(PARTITIONS_PER_COMMAND_MAX) {
+            let change = HistoryChange { forks: forks.to_vec(), ..HistoryChange::default() };
+            self.propose(change::Kind::History(change).into()).await?;
+        }
+        Ok(())
     }
 
     /// Fails unless all forks are stored, because the reporting broker forgets its losses afterwards.
@@ -346,6 +362,7 @@ impl Controller {
         let asked: Vec<_> = losses.iter().flat_map(LostEnd::others).collect();
         let told = self.ask_replica_states(asked).await;
         let elections = losses.iter().map(|loss| loss.choose(image, &told)).collect::<Result<Vec<_>, _>>()?;
+        self.store_doubtful_tails(image, elections.iter(), &told).await?;
         let plan = elections_plan(elections.into_iter().map(Ok));
         match self.commit_results(image, plan).await? {
             (_, IntentAnswer::Results(results)) if results.iter().any(Result::is_err) => Err(lost_ends::outdated()),

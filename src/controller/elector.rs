@@ -130,7 +130,10 @@ impl Controller {
     /// Holds unclean elections, for topics that allow them, where no replica with all acknowledged records is alive.
     async fn elect_uncleanly(&self, orphans: Vec<TopicPartition>) {
         let image = self.quorum.image();
-        let elections = self.unclean_elections(&image, &orphans).await;
+        let elections = self.unclean_elections(&image, &orphans).await.unwrap_or_else(|error| {
+            logging::warn!(%error, "cannot store the forks of unclean elections; will try again");
+            Vec::new()
+        });
         for (id, election) in orphans.iter().zip(&elections) {
             if let Err(error) = election {
                 logging::warn!(partition = %id, %error, "no unclean election was possible; will try again");

@@ -9,9 +9,11 @@ use super::replica_states::ReplicaState;
 use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_ids::*;
 use highwater_metadata::command::{Election, ElectionReason, MetadataError};
+use highwater_metadata::history::ForkReport;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::intent::IntentError;
+use highwater_metadata::share_state::key_of;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -129,6 +131,24 @@ pub(crate) fn choose(
     );
     let partition_epoch = partition.partition_epoch;
     Ok(Election { partition: id, partition_epoch, leader, reason: ElectionReason::Unclean })
+}
+
+/// Returns the fork that must be stored before `election`, if a later leader may have replaced the end of the elected
+/// log. The new leader's own report would name that end, because its high watermark rises to it at once.
+pub(crate) fn doubtful_tail(
+    image: &Image,
+    election: &Election,
+    told: &BTreeMap<BrokerId, Vec<ReplicaState>>,
+) -> Option<ForkReport> {
+    let (id, epoch) = (election.partition, image.partition(election.partition)?.leader_epoch);
+    let state = told.get(&election.leader)?.iter().find(|state| state.partition == id)?;
+    (state.high_watermark < state.log_end && image.may_have_replaced(id, state.last_epoch)).then(|| ForkReport {
+        partition: Some(key_of(id)),
+        leader_epoch: epoch.0,
+        fork_epoch: epoch.next().0,
+        end: state.high_watermark.0,
+        last_epoch: state.last_epoch.0,
+    })
 }
 
 #[cfg(test)]

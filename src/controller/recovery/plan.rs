@@ -80,6 +80,7 @@ pub fn make(facts: PlanFacts) -> Plan {
         topics,
         ..Recovery::default()
     };
+    doubt_tails(&mut image, &recovery, &logs);
     warnings.splice(0..0, consequences(&image, &recovery, &logs, bucket.unseen_at_ms().is_some()));
     let log_on = |broker: BrokerId, id: TopicPartition| logs.get(&broker)?.replicas.get(&id).copied();
     let short = saved.map(|saved| results::short_topics(&image, &recovery, saved, log_on)).unwrap_or_default();
@@ -141,6 +142,20 @@ fn judge_topic(before: &Image, image: &Image, topic: &Topic, logs: &BTreeMap<Bro
         }
     });
     RecoveredTopic { name: topic.name.clone(), partitions: partitions.collect() }
+}
+
+/// Sets groups back to the high watermark of each chosen log whose further records a later leader may have replaced.
+fn doubt_tails(image: &mut Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, BrokerLogs>) {
+    for topic in Vec::from_iter(image.topics.keys().copied()) {
+        let judged = recovery.topics.get(&topic.to_string()).into_iter().flat_map(|topic| &topic.partitions);
+        for (number, judged) in (0..).zip(judged).filter(|(_, judged)| judged.verdict() == Verdict::MayBeMissing) {
+            let id = TopicPartition::new(topic, number);
+            let log = judged.leader.and_then(|leader| logs.get(&BrokerId(leader))?.replicas.get(&id));
+            if let Some(log) = log.filter(|log| image.may_have_replaced(id, LeaderEpoch(log.last_epoch))) {
+                image.doubt_recovered_tail(id, LeaderEpoch(log.last_epoch), Offset(log.high_watermark.min(log.end)));
+            }
+        }
+    }
 }
 
 /// Returns the offset from which the lost nodes have replaced the records of a surviving log that ends at `end`.
@@ -282,6 +297,25 @@ mod tests {
             image.tiers.partitions.insert(id, TieredPartition { stored, ..TieredPartition::default() });
             let judged = judge_topic(&before, &image, image.topic(id.topic).unwrap(), &logs);
             assert_eq!(judged.partitions[0].missing_from, expected);
+        }
+    }
+
+    #[test]
+    fn groups_go_back_to_the_high_watermark_of_a_survivor_that_missed_a_leader() {
+        for (last_epoch, expected) in [(2, 30), (3, 50)] {
+            let mut image = image_with(&[1, 2, 3]);
+            image.features.insert(LEVEL_FEATURE.into(), 6);
+            let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2, 3]]), 0);
+            edit(&mut image, id, |it| (it.isr, it.leader) = (vec![BrokerId(2), BrokerId(3)], Some(BrokerId(2))));
+            edit(&mut image, id, |it| it.leader_epoch = LeaderEpoch(3));
+            let replicas = [(id, ReplicaEnds { last_epoch, end: 50, high_watermark: 30, ..Default::default() })].into();
+            let logs = BTreeMap::from([(BrokerId(1), BrokerLogs { file: None, has_lost_page_cache: false, replicas })]);
+            let judged = judge_topic(&image, &image, image.topic(id.topic).unwrap(), &logs);
+            let recovery = Recovery { topics: [(id.topic.to_string(), judged)].into(), ..Recovery::default() };
+            doubt_tails(&mut image, &recovery, &logs);
+            image.recover(recovery, &Default::default());
+            let position = Position { partition: id, epoch: LeaderEpoch(3), offset: Offset(60) };
+            assert_eq!(image.continued(position), Offset(expected));
         }
     }
 

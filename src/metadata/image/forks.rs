@@ -65,6 +65,20 @@ impl Image {
         }
     }
 
+    /// Notes the fork of a coming election, whose log is certain only below `end` and ends in `last_epoch`.
+    pub(super) fn note_doubtful_tail(&mut self, id: TopicPartition, epoch: LeaderEpoch, last: (LeaderEpoch, Offset)) {
+        let (last_epoch, end) = last;
+        let uploaded = self.tiers.partitions.get(&id).map_or(Offset::ZERO, |entry| entry.covered_end());
+        self.note_fork(id, epoch, None);
+        self.history.close(id, epoch, (last_epoch, end.max(uploaded)));
+    }
+
+    /// Whether a log that ends in `last_epoch` may have records above its high watermark that a later leader has
+    /// replaced. Groups have then read the other records at those offsets.
+    pub fn may_have_replaced(&self, id: TopicPartition, last_epoch: LeaderEpoch) -> bool {
+        self.allows(Feature::Forks) && self.position(id, Offset::ZERO).is_some_and(|led| last_epoch < led.epoch)
+    }
+
     /// Marks the groups whose progress is in this partition, which may have lost acknowledged records.
     pub(super) fn note_lost_progress(&mut self, id: TopicPartition) {
         if self.allows(Feature::Forks) && self.topic_ids.get(OFFSETS_TOPIC) == Some(&id.topic) {

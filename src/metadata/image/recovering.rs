@@ -105,6 +105,13 @@ impl Image {
         }
     }
 
+    /// Lowers the fork of the coming recovery to the high watermark of the chosen log, which ends in `last_epoch`.
+    pub fn doubt_recovered_tail(&mut self, id: TopicPartition, last_epoch: LeaderEpoch, high_watermark: Offset) {
+        if let Some(epoch) = self.partition(id).map(|state| state.leader_epoch.0.saturating_add(EPOCH_JUMP)) {
+            self.note_doubtful_tail(id, LeaderEpoch(epoch), (last_epoch, high_watermark));
+        }
+    }
+
     /// Marks a group whose progress may be missing, and adds it if only a checkpoint knows it. Needs level 6.
     pub fn mark_lost_group(&mut self, name: &str, is_share: bool) {
         let header = match is_share {

@@ -13,7 +13,10 @@ impl Change<'_> {
         for report in change.forks {
             if let Some(id) = partition_of(&report.partition).filter(|id| self.is_led_in(*id, report.leader_epoch)) {
                 let end = (LeaderEpoch(report.last_epoch), Offset(report.end.max(0)));
-                self.image.history.close(id, LeaderEpoch(report.fork_epoch), end);
+                match LeaderEpoch(report.fork_epoch) {
+                    epoch if epoch.0 > report.leader_epoch => self.image.note_doubtful_tail(id, epoch, end),
+                    epoch => self.image.history.close(id, epoch, end),
+                }
             }
         }
         if let Some(readers) = change.former_readers
@@ -105,6 +108,18 @@ mod tests {
         assert_eq!(decode_image(&encode_image(&w.image).unwrap()).unwrap(), w.image);
         w.applies(&Command::DeleteTopics { topics: vec![topic] });
         assert!(w.image.history.encode().is_empty());
+    }
+
+    #[test]
+    fn a_fork_that_is_stored_before_its_election_keeps_its_offset() {
+        let mut w = one_replica(6);
+        w.registers(1, Restart { folder: 7, ..WIPED });
+        w.unfences(1);
+        let leaderless = w.image.partition(World::partition_id()).unwrap().leader_epoch.0;
+        report(&mut w, leaderless, leaderless + 1, (0, 30));
+        assert_eq!(w.elects(1, ElectionReason::Unclean), Ok(()));
+        report(&mut w, leaderless + 1, leaderless + 1, (0, 50));
+        assert_eq!([ask(&w, 0, 40), ask(&w, leaderless + 1, 40)], [PartsAt(Offset(30)), Same]);
     }
 
     #[test]
