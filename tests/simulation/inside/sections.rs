@@ -15,8 +15,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn check(before: &Image, command: Option<&Command>, after: &Image) {
+    // A link or a restore moves the producer ids to another range.
+    let may_move_ids = matches!(command, Some(Command::ChangeMirrors { .. }));
     let broken = first_broken([
-        (after.next_producer_id >= before.next_producer_id, "no producer id is given out twice"),
+        (after.next_producer_id >= before.next_producer_id || may_move_ids, "no producer id is given out twice"),
         (after.stored_level() >= before.stored_level(), "the feature level never falls"),
     ]);
     let broken = broken.or_else(|| broken_by_groups(before, command?, after));

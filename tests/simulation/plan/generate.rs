@@ -125,7 +125,9 @@ impl Plan {
             faults = fault::few_and_long(&mut chance, faults);
         }
         let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
-        let shape = shape.with_expiry(&mut chance, &workloads);
+        let mut shape = shape.with_expiry(&mut chance, &workloads);
+        // The list of all schemas must fit into the share of the responses.
+        shape.limits.retain(|name, _| name != "buffer divisor" || !has("schemas"));
         Plan { seed, seconds, bug: choices.bug.clone(), workloads, reaches: Vec::new(), shape, lasting, faults }
     }
 

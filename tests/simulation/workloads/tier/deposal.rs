@@ -77,7 +77,8 @@ impl Silence<'_> {
             }
         });
         let now = local_starts(self.site);
-        if now != self.local_starts {
+        // The balancer may move a replica meanwhile.
+        if now.iter().zip(&self.local_starts).any(|(now, before)| before.is_some() && now > before) {
             fail("two owners", format_args!("deposed disks began at {:?}, and now at {now:?}", self.local_starts));
         }
     }
