@@ -127,7 +127,7 @@ impl Plan {
         let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
         let mut shape = shape.with_expiry(&mut chance, &workloads);
         // The list of all schemas must fit into the share of the responses.
-        shape.limits.retain(|name, _| name != "buffer divisor" || !has("schemas"));
+        shape.limits.retain(|name, _| name != "buffer divisor" || !(has("schemas") || has("crossing")));
         Plan { seed, seconds, bug: choices.bug.clone(), workloads, reaches: Vec::new(), shape, lasting, faults }
     }
 

@@ -40,13 +40,13 @@ pub async fn play(run: Rc<Run>) {
         OptionFuture::from(tries_rollback.then(|| rollback::expect_refusal(&crossing, &mut chance))).await;
         shift.client("clock").pause(500, 1_500).await;
         shift.complete().await;
-        checks::agreement(&run.cluster, true).await;
+        checks::agreement(&run.cluster).await;
     }
     if let Some((mirror, copied)) = crossing.mirror().zip(copied).filter(|_| !chance.one_in(4)) {
         takeover::take_over(&crossing, mirror, copied, is_recovered, &mut chance).await;
         let shift = Shift::start(&crossing, mirror);
         shift.client("clock").pause(500, 1_500).await;
         shift.complete().await;
-        checks::agreement(mirror, true).await;
+        checks::agreement(mirror).await;
     }
 }

@@ -21,7 +21,7 @@ const STEP_GAP: Duration = Duration::from_millis(500);
 
 pub async fn lose_and_recover(crossing: &Rc<Crossing>, chance: &mut Random) {
     let cluster = &crossing.run.cluster;
-    checks::agreement(cluster, true).await;
+    checks::agreement(cluster).await;
     let (cluster_id, voters) = within(STEP_MAX, "the voters did not settle", async || voters_of(cluster).await).await;
     let disaster = Rc::new(Disaster::choose(cluster, cluster_id, &voters, false, chance));
     let watch = tokio::task::spawn_local(disaster.clone().watch_blank_nodes());
