@@ -210,13 +210,27 @@ impl LogReader {
     /// Returns the bytes of batches from `from` to the log's end. The index tells them, so the answer is at most a few
     /// KiB too large and never too small. A log that begins after `from` counts whole.
     pub fn bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
+        self.bytes_behind(from, |segment| Ok(segment.position_before(from)?))
+    }
+
+    /// As [`bytes_from`](LogReader::bytes_from), but exact. It reads the headers of a few KiB of batches.
+    pub fn exact_bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
+        self.bytes_behind(from, |segment| Ok(segment.locate(from)?.map_or(segment.size(), |found| found.position)))
+    }
+
+    /// `position_in` finds `from` in a segment that begins before it.
+    fn bytes_behind(
+        &self,
+        from: Offset,
+        position_in: impl Fn(&Segment) -> Result<u64, ReadError>,
+    ) -> Result<u64, ReadError> {
         self.published.read_consistently(|view, log_end| {
             if from >= log_end {
                 return Ok(0);
             }
             let mut bytes = 0;
             for segment in view.segments_from(from) {
-                let before = if segment.base < from { segment.position_before(from)? } else { 0 };
+                let before = if segment.base < from { position_in(segment)? } else { 0 };
                 bytes += segment.size().saturating_sub(before);
             }
             Ok(bytes)

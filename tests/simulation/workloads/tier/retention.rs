@@ -21,7 +21,8 @@ pub enum Retention {
     Bytes(u64),
 }
 
-pub const RETENTIONS: [Retention; 2] = [Retention::Millis(1_500), Retention::Millis(6_000)];
+pub const RETENTIONS: [Retention; 4] =
+    [Retention::Millis(1_500), Retention::Millis(6_000), Retention::Bytes(8_000), Retention::Bytes(16_000)];
 
 impl Retention {
     pub fn config(self) -> (&'static str, String) {

@@ -81,13 +81,11 @@ impl TierState {
 
 fn expiry(tier: &TierState, entry: &TieredPartition, log: &PartitionLog, now_ms: i64) -> Expiry {
     let limit = |value: i64| if tier.whole.delete && !tier.follows_source { value } else { -1 };
-    Expiry {
-        now_ms,
-        retention_ms: limit(tier.whole.retention_ms),
-        retention_bytes: limit(tier.whole.retention_bytes),
-        // Too few bytes only delay the retention.
-        pending_bytes: log.reader().bytes_from(entry.covered_end()).unwrap_or(0),
-    }
+    let (retention_ms, retention_bytes) = (limit(tier.whole.retention_ms), limit(tier.whole.retention_bytes));
+    // Too few bytes only delay the retention, but too many would delete records that it protects.
+    let pending_bytes =
+        if retention_bytes < 0 { 0 } else { log.reader().exact_bytes_from(entry.covered_end()).unwrap_or(0) };
+    Expiry { now_ms, retention_ms, retention_bytes, pending_bytes }
 }
 
 /// Returns an offset up to which the topic's retention has passed. It needs no object, so retention frees the disks
