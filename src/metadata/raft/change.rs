@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 pub enum ImageChange {
     Applied {
-        entry: Entry,
+        entry: Box<Entry>,
         /// The fewest voters that are a majority of the voters after this entry.
         majority: usize,
     },

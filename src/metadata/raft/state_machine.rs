@@ -96,7 +96,10 @@ impl StateMachine {
         };
         self.publisher.hash_when_due(&self.image);
         let voters = self.membership.membership().get_joint_config();
-        simulated::observe(&self.image, || ImageChange::Applied { entry, majority: change::majority(voters) });
+        simulated::observe(&self.image, || ImageChange::Applied {
+            entry: entry.into(),
+            majority: change::majority(voters),
+        });
         answer
     }
 }

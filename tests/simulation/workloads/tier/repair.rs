@@ -39,7 +39,9 @@ pub async fn damage_and_repair(site: &Site, client: &Client, partition: &Partiti
         report::excuse("manifest committed after its repair");
         repair_and_sync(site, client, partition, &damage).await;
     }
-    first_unusable(site, partition).into_iter().for_each(|object| fail("repair not kept", object));
+    if let Some(object) = first_unusable(site, partition) {
+        fail("repair not kept", object);
+    }
     partition.is_damaged.set(false);
     report::count("repairs checked", 1);
     Ok(())
