@@ -5,7 +5,9 @@ use highwater_budget::{Share, ShareKind, pool};
 
 pub(super) async fn take_shares(aimed: &mut Aimed, end: impl Future<Output = ()>) -> bool {
     // Clients cannot take a reserve. The metadata's share is checked by the controller, before a command.
-    let of_clients = Share::ALL.into_iter().filter(|it| it.kind() != ShareKind::Reserve && *it != Share::Metadata);
+    // A shortage of groups removes empty ones early, and the workloads expect the epochs of a group to go on.
+    let spared = [Share::Metadata, Share::Groups];
+    let of_clients = Share::ALL.into_iter().filter(|it| it.kind() != ShareKind::Reserve && !spared.contains(it));
     let count = *aimed.chance.choose(&[1, 3, 8, Share::ALL.len()]);
     let shares = aimed.chance.some(&Vec::from_iter(of_clients), count);
     aimed.announce(&format!(": {shares:?}"));

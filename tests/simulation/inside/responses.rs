@@ -182,11 +182,13 @@ fn check_ends(partitions: &Partitions, request: ListOffsetsRequest, response: Li
 }
 
 fn check_commit(coordinators: &Coordinators, request: OffsetCommitRequest, response: OffsetCommitResponse) {
-    for (topic, sent) in request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
-        let results = response.topics.iter().filter(|it| it.name == topic.name && !topic.name.is_empty());
-        let mut results = results.flat_map(|it| &it.partitions).filter(|it| it.partition_index == sent.partition_index);
-        let is_stored =
-            || coordinators.has_offset(&request.group_id, &topic.name, sent.partition_index, sent.committed_offset);
-        demand(results.next().is_none_or(|result| result.error_code != 0) || is_stored(), &request, &response);
+    for topic in response.topics.iter().filter(|topic| !topic.name.is_empty()) {
+        for number in topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| it.partition_index) {
+            // A request may name a partition twice.
+            let sent = request.topics.iter().filter(|it| it.name == topic.name).flat_map(|it| &it.partitions);
+            let mut offsets = sent.filter(|it| it.partition_index == number).map(|it| it.committed_offset);
+            let is_stored = offsets.any(|it| coordinators.has_offset(&request.group_id, &topic.name, number, it));
+            demand(is_stored, &request, &response);
+        }
     }
 }
