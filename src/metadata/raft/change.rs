@@ -1,8 +1,18 @@
-//! The changes of a node's metadata that the simulator observes, each beside the image that results.
+//! The changes of a node's metadata that the simulator observes.
 
-use super::types::{Entry, LogId};
+use super::types::{Entry, LogId, Vote};
 use std::collections::BTreeSet;
 
+/// A change of the Raft log that the store has confirmed.
+pub enum LogStoreChange {
+    VoteSaved(Vote),
+    /// The log now ends with this entry.
+    Appended(Option<LogId>),
+    /// This entry and those before it are gone.
+    Purged(LogId),
+}
+
+/// A change that is shown beside the image that results.
 pub enum ImageChange {
     Applied {
         entry: Box<Entry>,

@@ -8,6 +8,7 @@
 //! LogStore ── batches ──► log_writer ──► key_value (sled_store) ──► log_reader ──► entries
 //! ```
 
+use super::change::LogStoreChange;
 use super::flush_time::FlushTime;
 use super::key_value::{KeyValueStore, WriteBatch};
 pub use super::log_error::LogStoreError;
@@ -158,7 +159,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let failed = |e| StorageError::from(StorageIoError::write_vote(AnyError::new(&e)));
         self.write_meta("vote", VOTE, vote).await.map_err(failed)?;
-        simulated::observe(self, || *vote);
+        simulated::observe(self, || LogStoreChange::VoteSaved(*vote));
         Ok(())
     }
 
@@ -195,6 +196,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         let batches = batches(entries).map_err(write_error)?;
         self.write(batches).await.map_err(write_error)?;
         callback.log_io_completed(Ok(()));
+        simulated::observe(self, || LogStoreChange::Appended(self.reader.last_log_id().ok().flatten()));
         Ok(())
     }
 
@@ -221,6 +223,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         }
         self.write_meta("purged index", PURGED, &log_id).await.map_err(write_error)?;
         self.reader.first.fetch_max(log_id.index + 1, Ordering::AcqRel);
+        simulated::observe(self, || LogStoreChange::Purged(log_id));
         self.send(Job::Purge).map_err(write_error)
     }
 }
