@@ -213,9 +213,13 @@ impl LogReader {
         self.bytes_behind(from, |segment| Ok(segment.position_before(from)?))
     }
 
-    /// As [`bytes_from`](LogReader::bytes_from), but exact. It reads the headers of a few KiB of batches.
-    pub fn exact_bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
-        self.bytes_behind(from, |segment| Ok(segment.locate(from)?.map_or(segment.size(), |found| found.position)))
+    /// As [`bytes_from`](LogReader::bytes_from), but never too large. It is exact if the page cache has the batches near
+    /// `from`. Otherwise it leaves out their segment, so it never waits for the disk.
+    pub fn least_bytes_from(&self, from: Offset) -> Result<u64, ReadError> {
+        self.bytes_behind(from, |segment| match segment.locate_within(Reach::PageCache, from) {
+            Err(ReadError::Disk(error)) if error.kind() == io::ErrorKind::WouldBlock => Ok(segment.size()),
+            found => Ok(found?.map_or(segment.size(), |found| found.position)),
+        })
     }
 
     /// `position_in` finds `from` in a segment that begins before it.

@@ -84,7 +84,7 @@ fn expiry(tier: &TierState, entry: &TieredPartition, log: &PartitionLog, now_ms:
     let (retention_ms, retention_bytes) = (limit(tier.whole.retention_ms), limit(tier.whole.retention_bytes));
     // Too few bytes only delay the retention, but too many would delete records that it protects.
     let pending_bytes =
-        if retention_bytes < 0 { 0 } else { log.reader().exact_bytes_from(entry.covered_end()).unwrap_or(0) };
+        if retention_bytes < 0 { 0 } else { log.reader().least_bytes_from(entry.covered_end()).unwrap_or(0) };
     Expiry { now_ms, retention_ms, retention_bytes, pending_bytes }
 }
 
