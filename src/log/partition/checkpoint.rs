@@ -183,10 +183,15 @@ impl Checkpoint {
     }
 
     fn replace_in(&self, state: &mut State, generation: u64, content: Content, epochs: &Epochs) -> io::Result<()> {
+        let mut files = [(EPOCH_FILE, epochs.encode()), (CHECKPOINT_FILE, content.encode())];
+        // After a crash between the two, the epoch file must still have all epochs below the recovery point.
+        if content.recovery_point < state.content.recovery_point {
+            files.reverse();
+        }
         state.generation = generation;
         state.content = content;
         let write = |name, text: String| shortage::outlast(|| disk::write_atomic(&self.path(name), text.as_bytes()));
-        let written = write(EPOCH_FILE, epochs.encode()).and_then(|()| write(CHECKPOINT_FILE, content.encode()));
+        let written = files.into_iter().try_for_each(|(name, text)| write(name, text));
         state.is_written = written.is_ok();
         match written {
             Err(error) if disk::is_full(&error) => {

@@ -2,6 +2,7 @@
 
 use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
+use crate::partition::checkpoint::{CHECKPOINT_FILE, EPOCH_FILE};
 use crate::partition::log::PartitionLog;
 use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
@@ -82,6 +83,29 @@ fn a_truncation_over_segments_survives_a_crash() {
         }
         append(&mut log, Batch::at(0).producer(1, 0, cut as i32), 9);
         assert_eq!(log.log_end(), Offset(cut + 1));
+    }
+}
+
+#[test]
+fn a_cut_that_ends_between_the_checkpoint_and_the_epoch_file_forgets_no_epoch() {
+    for (blocked, restarts) in [CHECKPOINT_FILE, EPOCH_FILE].into_iter().flat_map(|name| [(name, false), (name, true)])
+    {
+        let (data, folder) = new_folder(false);
+        let config = || LogConfig { segment_bytes: Batch::at(0).records(10).bytes().len() as u64, ..config() };
+        let mut log = open(&folder, config());
+        (0..4).for_each(|epoch| append(&mut log, Batch::at(0).records(10), epoch));
+        flush(&mut log);
+        // No file can be written under the name of a directory, so the cut ends as a crash would end it.
+        let obstacle = log.folder().join(format!("{blocked}.tmp"));
+        disk::create_dir(&obstacle).unwrap();
+        let is_cut = if restarts { log.restart_at(Offset(90)).is_ok() } else { log.truncate_to(Offset(10)).is_ok() };
+        assert!(!is_cut);
+        std::fs::remove_dir(obstacle).unwrap();
+        drop((log, folder));
+
+        let log = open(&LogFolder::open(data.path(), false).unwrap(), config());
+        let epochs = [5, 15, 25, 35].map(|offset| log.epoch_at(Offset(offset)));
+        assert_eq!(epochs, [0, 1, 2, 3].map(|epoch| Some(LeaderEpoch(epoch))), "{blocked}, {restarts}");
     }
 }
 
