@@ -48,6 +48,10 @@ pub enum ReplayError {
 pub async fn replay<S: Replayed>(partition: &Arc<Partition>, epoch: LeaderEpoch, state: S) -> Result<S, ReplayError> {
     let changes = Changes::of(partition);
     let (status, removed_end) = (partition.status(), partition.removed_tombstones_end());
+    // A partition that has stopped shows an empty log, which no read would then refuse.
+    if !status.is_leader || status.leader_epoch != epoch {
+        return Err(PartitionError::NotHosted.into());
+    }
     let end = status.log_end;
     let mut replay = Replay { partition: partition.clone(), epoch, next: status.log_start, state };
     loop {

@@ -437,7 +437,7 @@ fn letters_in(
 
 /// Leaves out the offsets beyond the log's end.
 async fn read_originals(share: &SharePartition, letters: &[Letter]) -> Result<BTreeMap<Offset, Original>, StepError> {
-    let (source, log_end) = (share.source.clone(), share.source.status().log_end);
+    let (source, log_end) = (share.source.clone(), share.source.leader_status().ok_or(ShareError::Unloaded)?.log_end);
     let in_log = letters.iter().filter(|letter| letter.offset < log_end);
     let mut found: BTreeMap<Offset, Original> = in_log.map(|it| (it.offset, Original::Replaced)).collect();
     let read = move || {

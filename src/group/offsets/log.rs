@@ -163,9 +163,10 @@ mod tests {
     #[tokio::test]
     async fn loading_finds_committed_offsets_but_not_deleted_ones() {
         let alone = alone(Durability::PageCache);
-        write(&alone, 0..3_000, 10).await;
         let load =
             |epoch| OffsetsLog::load(alone.partition.clone(), LeaderEpoch(epoch), Arc::default(), Default::default());
+        assert_eq!(load(1).await.err(), Some(GroupError::NotCoordinator), "only a leader can tell that a log is empty");
+        write(&alone, 0..3_000, 10).await;
         let loaded = load(0).await.expect("loaded").groups;
         assert_eq!(loaded.len(), 10);
         assert!(loaded.values().all(|offsets| offsets.len() == 300));
