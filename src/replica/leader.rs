@@ -231,7 +231,9 @@ impl LeaderState {
             progress.starts_below_since = None;
             return true;
         }
-        let since = *progress.starts_below_since.get_or_insert(now);
+        // A process that has just started has not heard of the new start yet.
+        progress.starts_below_since.take_if(|(_, told_by)| *told_by != fetch.broker_epoch);
+        let (since, _) = *progress.starts_below_since.get_or_insert((now, fetch.broker_epoch));
         now.saturating_duration_since(since) >= OLD_START_PATIENCE
     }
 

@@ -49,8 +49,8 @@ pub(crate) struct Progress {
     judged_from: Instant,
     /// Only outside the ISR.
     catch_up_sample: Option<CatchUpSample>,
-    /// Only outside the ISR: since when its log start is below the leader's.
-    pub starts_below_since: Option<Instant>,
+    /// Only outside the ISR: since when its log start is below the leader's, and the registration that has told so.
+    pub starts_below_since: Option<(Instant, BrokerEpoch)>,
 }
 
 /// The ends of a follower's log and of the leader's log at one moment, to tell later whether the follower catches up.

@@ -173,7 +173,8 @@ fn a_follower_that_never_tells_of_the_new_log_start_counts_after_a_while() {
     let mut counts = |broker, log_start, after| {
         let fetch = FollowerFetch {
             broker: BrokerId(broker),
-            broker_epoch: BrokerEpoch(100),
+            // The follower starts again after seven seconds.
+            broker_epoch: BrokerEpoch(if after < 7_000 { 100 } else { 101 }),
             end: Offset(5),
             log_start: Offset(log_start),
             clean_end: Offset::ZERO,
@@ -185,6 +186,7 @@ fn a_follower_that_never_tells_of_the_new_log_start_counts_after_a_while() {
         [(0, 0), (0, 2_999), (3, 2_999), (2, 3_500), (2, 6_500)].map(|(start, at)| counts(2, start, at)),
         [false, false, true, false, true]
     );
+    assert_eq!([7_000, 10_000].map(|at| counts(2, 2, at)), [false, true]);
 }
 
 #[test]
