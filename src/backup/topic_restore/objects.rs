@@ -4,7 +4,7 @@
 use futures::{FutureExt, StreamExt, stream};
 use highwater_admin_context::errors;
 use highwater_admin_context::progress::{Progress, refused};
-use highwater_ids::{TopicId, TopicPartition};
+use highwater_ids::{Offset, TopicId, TopicPartition};
 use highwater_metadata::image::tiers::{ObjectId, TierSummary};
 use highwater_platform::store::Store;
 use highwater_proto::admin::RestoreResponse;
@@ -49,7 +49,7 @@ pub(crate) async fn run(
         let Some(stored) = &mut entry.stored else { continue };
         let (from, to) = (TopicPartition::new(source.id, number), TopicPartition::new(target, number));
         let copy = PartitionCopy { store: bucket.store().clone(), from, to, allows_damage };
-        let (manifest, objects) = copy.list(*stored).await.map_err(failure)?;
+        let (manifest, objects) = copy.list(*stored, entry.start).await.map_err(failure)?;
         let mut work = Vec::new();
         for object in objects {
             let copy = copy.clone();
@@ -74,8 +74,9 @@ pub(crate) async fn run(
 }
 
 impl PartitionCopy {
-    /// Returns the manifest of the copy, and the objects that the target still lacks.
-    async fn list(&self, stored: TierSummary) -> Result<(Option<Manifest>, Vec<Object>), TierError> {
+    /// Returns the manifest of the copy, and the objects that the target still lacks. It needs no segment below the
+    /// log start. The manifest may list such segments, although a full store has deleted them.
+    async fn list(&self, stored: TierSummary, start: Offset) -> Result<(Option<Manifest>, Vec<Object>), TierError> {
         let source = Objects::new(&self.store, self.from);
         let mut manifest = self.tolerate(source.manifest(stored.manifest).await)?;
         let (mut objects, mut segments) = (Vec::new(), None);
@@ -91,7 +92,10 @@ impl PartitionCopy {
             segments = self.tolerate(source.segments(manifest).await)?;
         }
         match segments {
-            Some(segments) => objects.extend(segments.into_iter().map(|one| (one.id, ObjectKind::Segment, Some(one)))),
+            Some(segments) => {
+                let needed = segments.into_iter().filter(|segment| segment.end > start);
+                objects.extend(needed.map(|segment| (segment.id, ObjectKind::Segment, Some(segment))));
+            }
             // The list is lost, but the records can still be recovered from the segments.
             None => {
                 let all = self.names(self.from).await?.into_iter();
