@@ -108,6 +108,7 @@ impl Keeper {
         let (mut passes, mut freeing, mut unsaved) = (JoinSet::new(), JoinSet::new(), UnsavedImages::default());
         let interval = self.bucket.config().checkpoint_interval;
         let (mut backoff, mut waiting) = (Backoff::new(RETRY_PAUSE_FIRST, interval), Vec::new());
+        let mut has_plan_failed = false;
         loop {
             let conditions = self.conditions();
             let updated = writer.update(!waiting.is_empty()).await;
@@ -130,6 +131,11 @@ impl Keeper {
                 _ if is_full => self.plan_without_checkpoint(&mut collector).await,
                 _ => Ok(None),
             };
+            // No pass may follow for long, as during a hold. So these failures end with their cause.
+            let had_plan_failed = std::mem::replace(&mut has_plan_failed, planned.is_err());
+            if (had_plan_failed && planned.is_ok()) || (updated.is_ok() && !freeing.is_empty()) {
+                self.report_garbage(None);
+            }
             match planned {
                 Ok(Some(pass)) => drop(passes.spawn(pass.run())),
                 Ok(None) => {}
