@@ -96,7 +96,7 @@ pub const ALL: &[(&str, &str)] = &[
 ];
 
 /// The moments that the checks inside the nodes count, so that faults can wait for them.
-const OBSERVED: [&str; 10] = [
+const OBSERVED: [&str; 12] = [
     "leader elected",
     "follower proposed for the ISR",
     "ISR below its minimum",
@@ -105,7 +105,9 @@ const OBSERVED: [&str; 10] = [
     "marker appended",
     "transaction decided",
     "group changed",
+    "share state stored",
     "upload committed",
+    "mirror sealed",
     "vote saved",
 ];
 

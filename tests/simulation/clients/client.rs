@@ -27,6 +27,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which a client asks for metadata again, although it got no error.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(5);
+const GAP_ONE_IN: u64 = 4;
+const GAP_MS_MAX: u64 = 200;
 
 /// Why one attempt did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,8 +89,9 @@ impl Client {
 
     /// Waits for a random time between the bounds.
     pub async fn pause(&self, low_ms: u64, high_ms: u64) {
-        let micros = self.chance().between(low_ms * 1_000, high_ms * 1_000);
-        machine::sleep(Duration::from_micros(micros)).await;
+        let least = Duration::from_millis(low_ms);
+        let rest = Duration::from_micros(self.chance().between(low_ms * 1_000, high_ms * 1_000)) - least;
+        machine::sleep(least + self.cluster.shape.until_beat(machine::now() + least, rest)).await;
     }
 
     /// Waits before another attempt. Fails the run if the failure is one that ends a client.
@@ -194,6 +197,10 @@ impl Client {
             for (number, request) in (0..).zip(requests) {
                 let frame =
                     codec::encode_request(number, &self.name, version, request).expect("the request fits its version");
+                // The broker's state may change between two requests that are under way together.
+                if number > 0 && self.chance().one_in(GAP_ONE_IN) {
+                    self.pause(0, GAP_MS_MAX).await;
+                }
                 frames.get_mut().write_all(&frame).await.ok()?;
             }
             for number in 0..requests.len() as i32 {

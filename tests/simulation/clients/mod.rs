@@ -10,7 +10,6 @@
 //! They behave as Java's client does: they keep stale metadata until an error, and retry what Kafka calls retriable.
 //! Any other error fails the run, because a well-behaved client must never get one. Each client draws its `versions`.
 
-pub mod ages;
 pub mod batches;
 pub mod client;
 pub mod configs;

@@ -4,11 +4,12 @@ use super::aim::{Aimed, keep_on};
 use super::{disks, shortage};
 use crate::cluster::node::Node;
 use crate::machine::disk::Renamed;
-use crate::machine::network::{self, LinkFault};
+use crate::machine::network::{self, HeldConnections, LinkFault};
 use crate::machine::process::Death;
 use crate::machine::{self, bucket, trace};
 use crate::plan::fault::Kind;
 use crate::report;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -23,6 +24,7 @@ pub(super) async fn play(mut aimed: Aimed, end: impl Future<Output = ()>) {
         Kind::Kill | Kind::PowerCut | Kind::KillInStart | Kind::PowerCutInStart => crash(&mut aimed, end).await,
         Kind::Term | Kind::Pause | Kind::ClockJump | Kind::ClockDrift => disturb(&aimed, end).await,
         Kind::Cut | Kind::CutOneWay | Kind::Delay | Kind::DelayOneWay | Kind::Reset => harm_links(&aimed, end).await,
+        Kind::Stall => stall(&aimed, end).await,
         Kind::Shortage => shortage::take_shares(&mut aimed, end).await,
         Kind::SlowDisk | Kind::FullDisk => disks::hinder(&mut aimed, end).await,
         Kind::FailingDisk | Kind::Flip | Kind::Wipe => disks::take_data(&mut aimed, end).await,
@@ -116,6 +118,18 @@ async fn harm_links(aimed: &Aimed, end: impl Future<Output = ()>) -> bool {
     links.iter().for_each(|(from, to)| network::harm_port(*from, *to, aimed.fault.port, fault));
     end.await;
     links.iter().for_each(|(from, to)| network::heal_port(*from, *to, aimed.fault.port, fault));
+    true
+}
+
+async fn stall(aimed: &Aimed, end: impl Future<Output = ()>) -> bool {
+    let links = aimed.on.iter().flat_map(|one| aimed.to.iter().flat_map(|other| [(*one, *other), (*other, *one)]));
+    aimed.announce("");
+    let (held, mut end) = (HeldConnections::between(&Vec::from_iter(links), aimed.fault.port), pin!(end));
+    if timeout(Duration::from_millis(aimed.fault.amount.unsigned_abs()), &mut end).await.is_err() {
+        held.reset_senders();
+        end.await;
+    }
+    held.release();
     true
 }
 

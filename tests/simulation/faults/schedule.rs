@@ -42,13 +42,18 @@ pub fn start(run: &Rc<Run>) -> (Faults, Lasting) {
 
 async fn play(run: Rc<Run>, fault: Fault, end: impl Future<Output = ()>) {
     let due = async {
-        machine::sleep(Duration::from_millis(fault.at_ms)).await;
-        let Some(wanted) = fault.when.clone() else { return Ok(None) };
         let mut chance = machine::stream(&format!("branch of {} at {}", fault.kind, fault.at_ms));
+        let (shape, pause) = (&run.plan.shape, Duration::from_millis(fault.at_ms));
+        // The requests of a beat are under way for about this long.
+        let busy_us =
+            if shape.beat_ms > 0 { chance.between(0, 6 * shape.latency_us + 2 * shape.sync_us + 1) } else { 0 };
+        machine::sleep(shape.until_beat(machine::now(), pause) + Duration::from_micros(busy_us)).await;
+        let Some(wanted) = fault.when.clone() else { return Ok(None) };
         let test = move |name: &str, count| name == wanted || (wanted == ANY_BRANCH && chance.one_in(count));
         let (branch, host) = timeout(AMBUSH_MAX, seam::ambush(test)).await?;
         trace::tell(format_args!("a fault has waited for {host}: {branch}"));
         report::count("faults aimed at a branch", 1);
+        machine::sleep(Duration::from_millis(fault.after_ms.unwrap_or(0))).await;
         Ok::<_, Elapsed>(Some(host))
     };
     let involved = match select(pin!(due), pin!(run.reaches(Phase::Healing))).await {

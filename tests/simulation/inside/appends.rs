@@ -10,8 +10,14 @@ use highwater_ids::{BrokerId, Offset};
 use highwater_log::partition::log::PartitionLog;
 use highwater_records::batch::{self, BatchHeader};
 
-/// Takes in the batches that a replica has just appended.
-pub(super) fn check(partition: &mut Partition, broker: BrokerId, log: &PartitionLog, bytes: &Bytes) {
+/// Takes in the batches that a replica has just appended. Returns the markers that it has written as a leader.
+pub(super) fn check(
+    partition: &mut Partition,
+    broker: BrokerId,
+    log: &PartitionLog,
+    bytes: &Bytes,
+) -> Vec<&'static Batch> {
+    let mut markers = Vec::new();
     for found in batch::batches(bytes).map_while(Result::ok) {
         let (header, bytes) = (found.header, bytes.slice_ref(found.of(bytes)));
         let tip = match partition.replicas[&broker].leadership {
@@ -20,11 +26,17 @@ pub(super) fn check(partition: &mut Partition, broker: BrokerId, log: &Partition
         };
         let replica = partition.replica(broker);
         (replica.tip, replica.end) = (tip, header.end_offset());
+        replica.cut_off.take_if(|cut_off| tip.is_none_or(|tip| tip.end() > cut_off.base() && tip.continues(cut_off)));
+        if tip.is_some_and(|whole| header.record_count < whole.header.record_count) {
+            replica.thinned_end = replica.thinned_end.max(header.end_offset());
+        }
         replica.unsynced.push_back((header.end_offset(), bytes));
+        markers.extend(tip.filter(|_| header.is_control() && replica.leadership.is_some() && !replica.is_mirror));
         if partition.is_garbled {
-            return;
+            break;
         }
     }
+    markers
 }
 
 fn write(
@@ -58,6 +70,10 @@ fn copy(partition: &mut Partition, broker: BrokerId, header: &BatchHeader) -> Op
     let (epoch, base, end) = (header.leader_epoch, header.base_offset, header.end_offset());
     let is_same = |batch: &&Batch| batch.header.crc == header.crc || partition.was_compacted || header.is_empty();
     let Some(batch) = partition.ending_at(epoch, end).filter(is_same) else {
+        // A download puts an empty batch in the place of an aborted one that begins an epoch.
+        if header.is_empty() && partition.was_tiered {
+            return replica.tip;
+        }
         if base >= partition.foreign_end && !garble(partition) {
             partition
                 .fail("unknown batch", format_args!("no leader wrote {base}..{end} in epoch {epoch} for {broker}"));
@@ -95,6 +111,8 @@ pub(super) fn rewrite(partition: &mut Partition, broker: BrokerId, log: &Partiti
     // A mirror's log may end in a gap for a moment.
     let tip = tip.or(replica.tip.and_then(|tip| tip.up_to(end)).filter(|_| start < end));
     let replica = partition.replica(broker);
+    replica.cut_off =
+        replica.tip.filter(|tip| tip.end() > end && start < end).map(|tip| tip.at(end)).or(replica.cut_off);
     (replica.start, replica.end, replica.tip, replica.is_rewritten) = (start, end, tip, true);
     (replica.durable_end, replica.high_watermark) = (log.durable_end(), replica.high_watermark.min(end));
     replica.unsynced.retain(|(batch_end, _)| *batch_end <= end && start < end);

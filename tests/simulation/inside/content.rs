@@ -2,7 +2,7 @@
 
 use super::batch::{Batch, records_of};
 use super::model::{Partition, Replica};
-use super::{appends, compaction, durability, observer};
+use super::{appends, compaction, durability, world};
 use crate::machine::{disk, seam};
 use crate::report;
 use bytes::Bytes;
@@ -41,6 +41,10 @@ pub(super) fn check_opened(partition: &mut Partition, broker: BrokerId, log: &Pa
         return;
     }
     check(partition, broker, log, &stored, end);
+    // A start reads the page cache, which may hold batches that no process has synced.
+    if let Some((end, (_, bytes))) = stored.range(..=log.durable_end()).next_back() {
+        durability::check_durable(partition, broker, *end, bytes);
+    }
 }
 
 /// Checks the closed segments of a log after a step of its compaction, or of a download.
@@ -69,7 +73,7 @@ fn check(partition: &Partition, broker: BrokerId, log: &PartitionLog, stored: &S
 
 /// Checks that a replica of a healed cluster has exactly the committed records below `end`.
 pub fn compare_at_rest(cluster: ClusterId, id: TopicPartition, broker: BrokerId, end: Offset) -> Result<(), String> {
-    observer::with_partition(cluster, id, |partition| {
+    world::with_partition(cluster, id, |partition| {
         let replica = partition.replicas.get(&broker).ok_or("its log was never opened")?;
         if replica.end < end {
             return Err(replica.describe());

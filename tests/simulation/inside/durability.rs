@@ -3,7 +3,7 @@
 use super::model::{Partition, Replica};
 use crate::machine::disk::{self, Mishap};
 use crate::report;
-use highwater_ids::BrokerId;
+use highwater_ids::{BrokerId, Offset};
 use highwater_log::partition::log::PartitionLog;
 use std::path::Path;
 
@@ -17,28 +17,42 @@ pub(super) fn check_sync(partition: &mut Partition, broker: BrokerId, log: &Part
     replica.stored_end = replica.stored_end.max(stored_end);
     let count = replica.unsynced.partition_point(|(end, _)| *end <= log.durable_end());
     let synced = Vec::from_iter(replica.unsynced.drain(..count).filter(|(end, _)| *end > log.log_start()));
-    let replica = &partition.replicas[&broker];
     for (end, bytes) in [synced.first(), synced.last().filter(|_| synced.len() > 1)].into_iter().flatten() {
-        let is_durable = disk::of(replica.host, |disk| {
-            let (directory, limit) = (log.folder(), format!("{:020}", end.0));
-            let segment = disk.names_in(directory).rfind(|name| name.ends_with(".log") && **name < *limit);
-            let segment = segment.map(|name| directory.join(name));
-            let journals = JOURNALS.map(|name| directory.with_file_name(name));
-            let files = Vec::from_iter(segment.iter().chain(&journals).map(|path| path.as_path()));
-            disk.is_durable(directory) && disk.has_durably(&files, bytes)
-        });
-        if !is_durable {
-            if !has_flip(replica) {
-                partition.fail("synced too early", format_args!("{}, but the disk lacks {end}", replica.describe()));
-            }
-            report::excuse("a bit has flipped in a batch during its flush");
+        check_durable(partition, broker, *end, bytes);
+    }
+}
+
+/// Checks that a power cut would leave the batch of a replica that ends at `end`.
+pub(super) fn check_durable(partition: &Partition, broker: BrokerId, end: Offset, bytes: &[u8]) {
+    let replica = &partition.replicas[&broker];
+    let is_durable = disk::of(replica.host, |disk| {
+        let (directory, limit) = (&replica.directory, format!("{:020}", end.0));
+        let segment = disk.names_in(directory).rfind(|name| name.ends_with(".log") && **name < *limit);
+        let segment = segment.map(|name| directory.join(name));
+        let journals = JOURNALS.map(|name| directory.with_file_name(name));
+        let files = Vec::from_iter(segment.iter().chain(&journals).map(|path| path.as_path()));
+        disk.is_durable(directory) && disk.has_durably(&files, bytes)
+    });
+    if !is_durable {
+        if !has_flip(replica) {
+            partition.fail("synced too early", format_args!("{}, but the disk lacks {end}", replica.describe()));
         }
+        report::excuse("a bit has flipped in a batch during its flush");
     }
 }
 
 /// Compares a log that was just opened with its last state in an earlier process.
 pub(super) fn check_reopened(partition: &mut Partition, broker: BrokerId, before: &Replica) {
     let replica = &partition.replicas[&broker];
+    // A process may have died in the middle of a cut, or of an append after it.
+    if let Some(cut_off) = before.cut_off.filter(|_| !before.is_rewritten && !partition.is_garbled && !has_flip(before))
+        && replica
+            .tip
+            .is_some_and(|tip| tip.end() > replica.start && tip.end() >= cut_off.end() && tip.continues(cut_off))
+        && !partition.eras.values().any(|era| era.committed.end() >= cut_off.end() && era.committed.continues(cut_off))
+    {
+        partition.fail("cut records returned", format_args!("{}, after it has cut off {cut_off}", replica.describe()));
+    }
     let last_up_to = |end| before.tip.and_then(|tip| tip.up_to(end)).filter(|last| last.end() > before.start);
     let lacks = |end| last_up_to(end).is_some_and(|last| !replica.holds(last));
     if before.has_left || partition.is_garbled || !lacks(before.end) {

@@ -2,26 +2,21 @@
 //! entry on its disks before the first node applies it.
 
 use super::model::Partitions;
-use super::{commits, forks, sections, transitions};
+use super::{commits, forks, raft_store, sections, transitions};
 use crate::machine::disk::{self, Mishap};
 use crate::machine::host::Host;
 use crate::machine::process::ProcessId;
-use crate::machine::seam;
 use crate::report;
-use highwater_ids::{ClusterId, RaftIndex, TopicPartition};
+use highwater_ids::{RaftIndex, TopicPartition};
 use highwater_metadata::command::Command;
-use highwater_metadata::encoding::encode;
 use highwater_metadata::image::Image;
 use highwater_metadata::lineage::Lineage;
 use highwater_metadata::raft::change::ImageChange;
-use highwater_metadata::raft::types::{LogId, Vote};
+use highwater_metadata::raft::types::LogId;
 use openraft::EntryPayload;
-use serde::Serialize;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-
-const RAFT_LOG: &str = "/data/highwater/metadata/db";
 
 thread_local! {
     static UNCLEAN_TOPICS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
@@ -45,19 +40,17 @@ struct Timeline {
 }
 
 impl Timelines {
-    pub(super) fn check(&mut self, partitions: &mut Partitions, image: &Image, change: &ImageChange) {
+    /// Returns whether no node has had this image before.
+    pub(super) fn check(&mut self, partitions: &mut Partitions, image: &Image, change: &ImageChange) -> bool {
         let (host, lineage, index) = (ProcessId::current().host(), image.lineage(), image.index);
-        // All clusters have this id before they form.
-        if image.cluster_id == ClusterId::default() {
-            return;
-        }
         let place = self.0.iter().position(|(known, _)| *known == lineage).unwrap_or(self.0.len());
         self.0.extend((place == self.0.len()).then(|| (lineage, Timeline::default())));
         let timeline = &mut self.0[place].1;
         let id = match change {
             ImageChange::Applied { entry, .. } => Some(entry.log_id),
-            ImageChange::Loaded(id) => *id,
+            ImageChange::Loaded(id) => id.inspect(raft_store::check_snapshot),
         };
+        let is_new = !timeline.images.contains_key(&index);
         if let Some((first_id, first)) = timeline.images.get(&index) {
             if *first_id != id || first != image {
                 let difference = first_difference(&(first_id, first), &(id, image));
@@ -69,18 +62,20 @@ impl Timelines {
                 let command = if let EntryPayload::Normal(command) = &entry.payload { Some(command) } else { None };
                 timeline.images.last_key_value().inspect(|(_, (_, before))| check_command(before, command, image));
             }
+            image.assert_consistent();
             timeline.images.insert(index, (id, image.clone()));
             take_in(partitions, image);
         }
         if index == *timeline.images.keys().next_back().unwrap_or(&index) {
             timeline.mishaps.insert(host, disk::of(host, |disk| disk.mishaps.len()));
         }
+        is_new
     }
 }
 
 impl Timeline {
     fn check_stored(&self, id: &LogId, majority: usize) {
-        let holders = Host::all().filter(|host| has_stored(*host, id)).take(majority).count();
+        let holders = Host::all().filter(|host| raft_store::has_stored(*host, id)).take(majority).count();
         let is_wiped = |(host, known): &(&Host, &usize)| {
             let is_data = |mishap: &Mishap| matches!(mishap, Mishap::Replaced(mount) if mount == Path::new("/data"));
             disk::of(**host, |disk| disk.mishaps[**known..].iter().any(is_data))
@@ -92,20 +87,6 @@ impl Timeline {
             report::excuse("a voter was wiped after it had stored an entry");
         }
     }
-}
-
-/// Checks a vote that the running node has just saved.
-pub(super) fn check_vote(vote: &Vote) {
-    seam::reach("vote saved");
-    let host = ProcessId::current().host();
-    if !has_stored(host, vote) {
-        report::fail("vote not stored", format_args!("{host} has saved {vote}, and its disk lacks it"));
-    }
-}
-
-fn has_stored(host: Host, value: &impl Serialize) -> bool {
-    let bytes = encode(value, usize::MAX).expect("the value has a bounded size");
-    disk::of(host, |disk| disk.has_durably(&[Path::new(RAFT_LOG)], &bytes))
 }
 
 fn check_command(before: &Image, command: Option<&Command>, after: &Image) {
@@ -133,6 +114,7 @@ fn take_in(partitions: &mut Partitions, image: &Image) {
             let purges = image.purges.of(id).iter().map(|purge| purge.offset);
             partition.deletable_end = purges.fold(partition.deletable_end, Ord::max);
             forks::check_positions(partition, image, id);
+            sections::check_seal(partition, image, id, state);
             let before = partition.state(lineage).cloned();
             if before.as_ref() == Some(state) {
                 continue;

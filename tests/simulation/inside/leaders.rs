@@ -19,12 +19,17 @@ pub(super) fn check(
     leader: &LeaderView,
     has_high_watermark_risen: bool,
 ) {
-    let before = partition.replica(view.broker).leadership.take().unwrap_or_else(|| begin(partition, log, view));
+    let mut before = partition.replica(view.broker).leadership.take().unwrap_or_else(|| begin(partition, log, view));
     let (me, high) = (view.broker, view.high_watermark);
     for follower in &leader.followers {
         let is_new = follower.end.is_some() && follower.end != before.follower_ends.get(&follower.broker).copied();
+        if follower.log_start < log.log_start() && !view.is_tiered && !leader.isr.contains(&follower.broker) {
+            before.trailing_since.entry(follower.broker).or_insert(machine::now());
+        } else {
+            before.trailing_since.remove(&follower.broker);
+        }
         if is_new {
-            check_acknowledgement(partition, view, leader, follower);
+            check_acknowledgement(partition, view, follower, before.trailing_since.get(&follower.broker));
         }
         let (broker, end) = (follower.broker, follower.end);
         if leader.additions.contains(&broker) && !before.additions.contains(&broker) {
@@ -64,11 +69,16 @@ fn begin(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) -> L
             .fail("leader lacks records", format_args!("{own}, and leads epoch {epoch} without {}", era.committed));
     }
     log_start::check_purges(partition, log, view);
-    Leadership { epoch_start: log.log_end(), additions: Vec::new(), follower_ends: Default::default() }
+    Leadership { epoch_start: log.log_end(), ..Leadership::default() }
 }
 
 /// Checks that the follower has stored the records for which the leader now counts it.
-fn check_acknowledgement(partition: &Partition, view: &ReplicaView, leader: &LeaderView, follower: &FollowerView) {
+fn check_acknowledgement(
+    partition: &Partition,
+    view: &ReplicaView,
+    follower: &FollowerView,
+    trailing_since: Option<&Duration>,
+) {
     let (own, epoch, end) =
         (&partition.replicas[&view.broker], view.leader_epoch, follower.end.unwrap_or(Offset::ZERO));
     let replica = partition.replicas.get(&follower.broker);
@@ -77,8 +87,8 @@ fn check_acknowledgement(partition: &Partition, view: &ReplicaView, leader: &Lea
         let known = replica.map(|replica| format!("{} in epoch {}", replica.describe(), replica.epoch));
         partition.fail("false acknowledgement", format_args!("{} counts {end} in epoch {epoch}; {known:?}", own.host));
     };
-    if follower.log_start < own.start && !view.is_tiered && !leader.isr.contains(&follower.broker) {
-        if machine::now() < own.start_since.max(replica.epoch_since) + OLD_START_PATIENCE {
+    if let Some(since) = trailing_since {
+        if machine::now() < replica.epoch_since.max(*since) + OLD_START_PATIENCE {
             let start = follower.log_start;
             partition.fail("joins too early", format_args!("{} counts from {start}; {}", replica.host, own.describe()));
         }

@@ -1,15 +1,19 @@
 //! Checks that a log's start rises only for a reason, and that a new leader has carried out all purges (rule 14).
 
 use super::model::Partition;
-use crate::machine::{self, seam};
+use crate::machine::{bucket, seam};
+use highwater_ids::Offset;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
+use highwater_records::batch;
 use highwater_replica::view::ReplicaView;
+use highwater_tier::name;
+use std::collections::BTreeSet;
 
-pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
+pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView, before: Offset) {
     seam::reach("log start raised");
-    partition.replica(view.broker).start_since = machine::now();
+    check_seen_in_bucket(partition, log, view, before);
     let (replica, start, config) = (&partition.replicas[&view.broker], log.log_start(), log.config());
     if start <= partition.deletable_end {
         return;
@@ -26,6 +30,29 @@ pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &R
         partition.fail("deleted too early", format_args!("{own}; only the records below {end} are purged or uploaded"));
     }
     partition.deletable_end = start;
+}
+
+/// Checks that a replica has read the objects of the records that it drops (tiered-storage.md, rule 2).
+fn check_seen_in_bucket(partition: &Partition, log: &PartitionLog, view: &ReplicaView, before: Offset) {
+    // Compaction leaves gaps between the batches of the objects.
+    let entry = view.image.tiers.partitions.get(&log.id()).filter(|_| view.is_tiered && !partition.was_compacted);
+    let (Some(entry), replica) = (entry, &partition.replicas[&view.broker]) else { return };
+    let objects = bucket::read_by(replica.host, &format!("{}/", name::directory(log.id())));
+    let offsets_in = |bytes: &[u8]| {
+        let mut headers = batch::batches(bytes).map_while(Result::ok).map(|found| found.header).peekable();
+        // A repair writes a segment without batches for the offsets that it skips.
+        let first = headers.peek().map_or(Offset::ZERO, |first| first.base_offset);
+        (first, headers.last().map_or(Offset(i64::MAX), |last| last.end_offset()))
+    };
+    let segments = objects.iter().filter(|(name, _)| name.ends_with(".segment"));
+    let seen = BTreeSet::from_iter(segments.map(|(_, bytes)| offsets_in(bytes)));
+    let first_unseen = seen
+        .into_iter()
+        .fold(before.max(entry.start), |next, (base, end)| if base <= next { next.max(end) } else { next });
+    if first_unseen < replica.start {
+        let own = replica.describe();
+        partition.fail("dropped unseen", format_args!("{own}, and has read no object with offset {first_unseen}"));
+    }
 }
 
 pub(super) fn check_purges(partition: &Partition, log: &PartitionLog, view: &ReplicaView) {

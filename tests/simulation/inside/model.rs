@@ -6,6 +6,7 @@ use crate::machine::process::ProcessId;
 use crate::report;
 use bytes::Bytes;
 use highwater_ids::*;
+use highwater_metadata::image::mirrors::Seal;
 use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_metadata::lineage::Lineage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,6 +41,8 @@ pub(super) struct Partition {
     /// The replicas that were added to the partition after its creation.
     pub late_replicas: BTreeSet<BrokerId>,
     pub replicas: BTreeMap<BrokerId, Replica>,
+    /// The end of its mirrored records in the newest image.
+    pub seal: Option<Seal>,
     pub was_compacted: bool,
     pub was_tiered: bool,
     /// A flipped bit has changed the name or the content of a batch for good, so the tree says nothing any more.
@@ -75,6 +78,8 @@ pub(super) struct Replica {
     pub high_watermark: Offset,
     /// The highest offset up to which it was ever compacted.
     pub clean_end: Offset,
+    /// The end of the last batch that it has copied without some of its records.
+    pub thinned_end: Offset,
     /// The batches above the durable end, each with its end.
     pub unsynced: VecDeque<(Offset, Bytes)>,
     pub epoch: LeaderEpoch,
@@ -92,18 +97,21 @@ pub(super) struct Replica {
     pub is_short: bool,
     /// The broker was taken out of the partition since the log was opened.
     pub has_left: bool,
+    /// The first batch that a cut has removed, unless the log has got it again.
+    pub cut_off: Option<&'static Batch>,
     /// The log was cut since the replica was last shown.
     pub is_rewritten: bool,
-    /// When its start last rose.
-    pub start_since: Duration,
 }
 
 /// The last state of a leader.
+#[derive(Default)]
 pub(super) struct Leadership {
     /// The end of its log when it began to lead.
     pub epoch_start: Offset,
     pub additions: Vec<BrokerId>,
     pub follower_ends: BTreeMap<BrokerId, Offset>,
+    /// Since when each follower outside the ISR has had a lower log start than the leader.
+    pub trailing_since: BTreeMap<BrokerId, Duration>,
 }
 
 impl Partition {

@@ -76,7 +76,7 @@ fn check_last_stable(partition: &Partition, replica: &Replica, log: &PartitionLo
     let lowest = last.open_transactions().fold(high, Offset::min).max(start);
     // A replica that has started again may know of later commits than its high watermark tells.
     let newest = tip.path().find(|batch| batch.is_committed.get()).filter(|it| it.end() > last.end()).unwrap_or(last);
-    let known_from = start.max(log.compaction().gaps_end);
+    let known_from = start.max(log.compaction().gaps_end).max(replica.thinned_end);
     let highest = newest.open_transactions().filter(|first| *first >= known_from).fold(high, Offset::min);
     if stable > highest || (stable < lowest && tip.is_rooted) {
         let own = replica.describe();
@@ -92,5 +92,5 @@ fn may_forget(replica: &Replica, log: &PartitionLog, tip: &'static Batch, id: Pr
     let age_ms = (machine::now() - written_at).as_millis() as i64 + Host::clock_spread_ms(written_at);
     let has_expired = age_ms >= log.config().producer_id_expiration_ms.min(SILENCE_MIN_MS);
     let may_expire = !id.is_of_transfer() && producer.open.is_none_or(|open| first < open);
-    first < replica.start.max(log.compaction().gaps_end) || (may_expire && has_expired)
+    first < replica.start.max(log.compaction().gaps_end).max(replica.thinned_end) || (may_expire && has_expired)
 }

@@ -17,12 +17,18 @@ pub(super) fn check(partition: &mut Partition, log: &PartitionLog, view: &Replic
     if view.is_new {
         open(partition, log, view);
     }
-    // A disk error may have stopped a change half way. The replica serves nobody, and is checked when it opens again.
-    if log.is_offline() || partition.is_garbled {
+    if partition.is_garbled {
         return Vec::new();
     }
     let (broker, start, high) = (view.broker, log.log_start(), view.high_watermark);
     let replica = partition.replica(broker);
+    // A disk error may have stopped a change half way, so the log is checked when it opens again. Until its leadership
+    // ends, its followers' fetches can still commit records.
+    if log.is_offline() {
+        let commits = replica.leadership.is_some() && view.leader.is_some() && high > replica.high_watermark;
+        replica.high_watermark = if commits { high } else { replica.high_watermark };
+        return if commits { commits::commit(partition, broker, true) } else { Vec::new() };
+    }
     let (is_new_epoch, is_rewritten) = (view.leader_epoch != replica.epoch, std::mem::take(&mut replica.is_rewritten));
     let (start_before, high_before) = (replica.start, replica.high_watermark);
     let has_changed = is_rewritten || !replica.unsynced.is_empty() || (start, high) != (start_before, high_before);
@@ -51,7 +57,7 @@ pub(super) fn check(partition: &mut Partition, log: &PartitionLog, view: &Replic
             .fail("log changed unseen", format_args!("{own}, and shows {high} of {high_before}, {}", log.log_end()));
     }
     if start > start_before {
-        log_start::check_rise(partition, log, view);
+        log_start::check_rise(partition, log, view, start_before);
     }
     let was_leading = partition.replicas[&broker].leadership.is_some();
     let mut committed = Vec::new();
@@ -86,7 +92,7 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         mishaps_at_opening: mishaps,
         mishaps_at_creation: before
             .as_ref()
-            .filter(|_| end > Offset::ZERO)
+            .filter(|_| end > Offset::ZERO || log.damage().is_some())
             .map_or(mishaps, |it| it.mishaps_at_creation),
         start,
         end,
@@ -94,6 +100,7 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         durable_end: log.durable_end(),
         high_watermark: view.high_watermark,
         clean_end: before.as_ref().map_or(Offset::ZERO, |before| before.clean_end),
+        thinned_end: before.as_ref().map_or(Offset::ZERO, |before| before.thinned_end),
         unsynced: Default::default(),
         // Fetches of the former process may still be on their way.
         epoch: before.as_ref().map_or(LeaderEpoch::NONE, |before| before.epoch),
@@ -106,8 +113,8 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         has_lost: before.as_ref().is_some_and(|before| before.has_lost),
         is_short: before.as_ref().is_some_and(|before| before.is_short || end < before.high_watermark),
         has_left: false,
+        cut_off: None,
         is_rewritten: false,
-        start_since: machine::now(),
     };
     partition.replicas.insert(view.broker, replica);
     // Retention writes the new start down before it removes the records.

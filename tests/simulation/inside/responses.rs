@@ -1,74 +1,21 @@
-//! Checks that a response to a client tells only of committed records (invariants 2 and 3).
+//! Checks that a partition's response to a client tells only of committed records (invariants 2 and 3).
 
 use super::batch::{Batch, records_of};
+use super::exchange::Exchange;
 use super::model::{Partition, Partitions};
-use super::observer;
-use super::transactions::Coordinators;
-use crate::machine::host::Host;
-use crate::report;
-use bytes::{Bytes, BytesMut};
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_records::batch;
 use highwater_records::control::Outcome;
-use highwater_transaction::types::State;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Decodable, Request};
+use kafka_protocol::protocol::Request;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// Checks the body of a response that the broker at `address` has given.
-pub fn check_response<T: Request>(address: &str, version: i16, request: &T, body: &Bytes) {
-    let Some(host) = address.parse().ok().and_then(|it: std::net::SocketAddr| Host::with_address(it.ip())) else {
-        return;
-    };
-    let exchange = Exchange { version, request, body };
-    observer::with_site(host, |site| {
-        let (partitions, coordinators) = (&site.partitions, &mut site.coordinators);
-        exchange.if_of(|request, response| check_produce(partitions, request, response));
-        exchange.if_of(|request, response| check_fetch(partitions, request, response));
-        exchange.if_of(|request, response| check_ends(partitions, request, response));
-        exchange.if_of(|request, response| check_commit(coordinators, request, response));
-        exchange.if_of(|request: InitProducerIdRequest, response| {
-            let (id, epoch) = (response.producer_id.0, response.producer_epoch);
-            let is_right = match request.transactional_id {
-                _ if response.error_code != 0 => true,
-                Some(_) => coordinators.has_had(id, epoch..=epoch, State::Empty),
-                None => coordinators.given_ids.insert(id),
-            };
-            demand(is_right, &request, &response);
-        });
-        exchange.if_of(|request: EndTxnRequest, response| {
-            let epochs = request.producer_epoch..=request.producer_epoch.saturating_add(1);
-            let is_decided = coordinators.has_had(request.producer_id.0, epochs, State::PrepareCommit);
-            demand(response.error_code != 0 || !request.committed || is_decided, &request, &response);
-        });
-    });
-}
-
-struct Exchange<'a, T> {
-    version: i16,
-    request: &'a T,
-    body: &'a Bytes,
-}
-
-impl<T: Request> Exchange<'_, T> {
-    fn if_of<Api: Request>(&self, check: impl FnOnce(Api, Api::Response)) {
-        let mut bytes = BytesMut::new();
-        if Api::KEY == T::KEY
-            && self.request.encode(&mut bytes, self.version).is_ok()
-            && let Ok(request) = Api::decode(&mut bytes, self.version)
-            && let Ok(response) = Api::Response::decode(&mut self.body.clone(), self.version)
-        {
-            check(request, response);
-        }
-    }
-}
-
-fn demand(is_committed: bool, request: &dyn std::fmt::Debug, response: &dyn std::fmt::Debug) {
-    if !is_committed {
-        report::fail("response before commit", format_args!("{response:?}\n  for {request:?}"));
-    }
+pub(super) fn check(partitions: &Partitions, exchange: &Exchange<impl Request>) {
+    exchange.if_of(|request, response| check_produce(partitions, request, response));
+    exchange.if_of(|request, response| check_fetch(partitions, request, response));
+    exchange.if_of(|request, response| check_ends(partitions, request, response));
 }
 
 /// Returns the partitions that a request may mean. A name stands for each topic that has had it.
@@ -177,18 +124,6 @@ fn check_ends(partitions: &Partitions, request: ListOffsetsRequest, response: Li
         let committed = partition.leaders.get(&LeaderEpoch(asked.current_leader_epoch)).map(|(_, end)| end.0);
         if asked.timestamp == -1 && request.isolation_level == 0 && committed > Some(result.offset) {
             partition.fail("high watermark fell", format_args!("{committed:?} was committed before {result:?}"));
-        }
-    }
-}
-
-fn check_commit(coordinators: &Coordinators, request: OffsetCommitRequest, response: OffsetCommitResponse) {
-    for topic in response.topics.iter().filter(|topic| !topic.name.is_empty()) {
-        for number in topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| it.partition_index) {
-            // A request may name a partition twice.
-            let sent = request.topics.iter().filter(|it| it.name == topic.name).flat_map(|it| &it.partitions);
-            let mut offsets = sent.filter(|it| it.partition_index == number).map(|it| it.committed_offset);
-            let is_stored = offsets.any(|it| coordinators.has_offset(&request.group_id, &topic.name, number, it));
-            demand(is_stored, &request, &response);
         }
     }
 }

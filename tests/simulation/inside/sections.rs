@@ -1,15 +1,16 @@
-//! Checks how one command has changed the groups, the tiered partitions and the counters of the image.
+//! Checks how one command has changed the groups, the tiered and mirrored partitions, and the counters of the image.
 
 use super::model::Partition;
 use super::transitions::first_broken;
 use crate::machine::seam;
 use crate::report;
-use highwater_ids::Offset;
+use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::command::Command;
 use highwater_metadata::group_change::{GroupHeader, GroupMember};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::groups::Group;
 use highwater_metadata::image::tiers::TieredPartition;
+use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_metadata::streams_group::Task;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,5 +119,24 @@ pub(super) fn check_upload(partition: &Partition, entry: &TieredPartition) {
         committed.map(|last| last.open_transactions().filter(|it| *it >= entry.start).fold(last.end(), Offset::min));
     if stable < Some(end) {
         partition.fail("uploaded too early", format_args!("the bucket ends at {end}, and {stable:?} is stable"));
+    }
+}
+
+/// Checks that each in-sync replica has the records below a new seal (mirroring.md, "Promotion" and "Failover").
+pub(super) fn check_seal(partition: &mut Partition, image: &Image, id: TopicPartition, state: &PartitionImage) {
+    let seal = image.mirrors.partition(id).and_then(|mirror| mirror.seal);
+    let before = std::mem::replace(&mut partition.seal, seal);
+    let Some(seal) = seal.filter(|_| seal != before) else { return };
+    // A restored or recovered image has the seals of earlier leaders.
+    if seal.leader_epoch != state.leader_epoch || partition.is_garbled {
+        return;
+    }
+    seam::reach("mirror sealed");
+    for broker in &state.isr {
+        let replica = partition.replicas.get(broker);
+        if replica.map_or(seal.end > Offset::ZERO, |replica| replica.end < seal.end && !replica.has_lost) {
+            let own = replica.map(|replica| replica.describe());
+            partition.fail("sealed too early", format_args!("{broker} is in sync at {seal:?}; {own:?}"));
+        }
     }
 }

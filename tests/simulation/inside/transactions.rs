@@ -1,16 +1,21 @@
 //! Checks the committed batches and markers of transactions against the committed records of their coordinators
 //! (docs/internals/transactions.md, rule 1).
 
-use super::batch::{Batch, Record};
+use super::batch::Batch;
+use super::exchange::{Exchange, demand};
 use super::model::{Partition, Partitions};
 use crate::machine::seam;
 use crate::report;
 use bytes::Buf;
 use highwater_ids::{ProducerEpoch, ProducerId, TopicPartition};
-use highwater_metadata::group_partition::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use highwater_metadata::group_partition::TRANSACTIONS_TOPIC;
 use highwater_records::control::Outcome;
 use highwater_replica::view::ReplicaView;
 use highwater_transaction::types::State;
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+};
+use kafka_protocol::protocol::Request;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -22,10 +27,8 @@ pub(super) struct Coordinators {
     open: BTreeSet<(ProducerId, TopicPartition)>,
     /// The producer, the epoch and the state of all committed records.
     past: BTreeSet<(i64, u8, i16)>,
-    /// The key and the offset of all committed records of `__consumer_offsets`.
-    offsets: BTreeSet<(Vec<u8>, i64)>,
     /// The ids of idempotent producers that clients have got.
-    pub given_ids: BTreeSet<i64>,
+    given_ids: BTreeSet<i64>,
     /// The commits in a partition of a coordinator are no longer seen.
     pub is_blind: bool,
 }
@@ -47,9 +50,8 @@ impl Coordinators {
         batch: &'static Batch,
         view: &ReplicaView,
     ) {
-        let records = if *view.topic == *OFFSETS_TOPIC { batch.records() } else { &[] };
-        let offset_of = |record: &Record| Some((record.key.clone()?, record.value.as_ref()?.get(2..10)?.get_i64()));
-        self.offsets.extend(records.iter().filter_map(offset_of));
+        // A reversal has made the topic a mirror, which takes no marker of this cluster.
+        self.open.retain(|(_, id)| !partitions[id].replicas.values().any(|replica| replica.is_mirror));
         let checked = match &*view.topic {
             TRANSACTIONS_TOPIC => batch.records().iter().try_for_each(|record| {
                 let next = record.value.as_deref().and_then(decode);
@@ -58,24 +60,52 @@ impl Coordinators {
             _ if batch.header.is_transactional() && !view.is_mirror => self.take_batch(&partitions[&id], id, batch),
             _ => Ok(()),
         };
-        let Err(why) = checked else { return };
-        // After a loss, leaders abort the transactions that no coordinator knows, and a marker may be gone.
-        let is_concerned =
-            |partition: &&Partition| partition.topic == TRANSACTIONS_TOPIC || partition.topic == *view.topic;
-        if !partitions.values().filter(is_concerned).any(Partition::has_forked) {
-            partitions[&id].fail("transaction out of step", format_args!("{batch} {why}"));
+        if let Err(why) = checked {
+            fail_without_fork(partitions, id, format!("{batch} {why}"));
         }
-        report::excuse("a transaction has lost records in a fork");
     }
 
-    pub(super) fn has_had(&self, producer: i64, mut epochs: RangeInclusive<i16>, state: State) -> bool {
+    /// Checks that a leader ends a transaction only after its coordinator's decision is committed.
+    pub(super) fn check_marker(&self, partitions: &Partitions, id: TopicPartition, marker: &Batch) {
+        let (producer, epoch) = (marker.header.producer_id, marker.header.producer_epoch.0);
+        let state = if marker.marker() == Some(Outcome::Commit) { State::PrepareCommit } else { State::PrepareAbort };
+        let is_ours = self.ids.values().any(|known| known.producer == producer);
+        if is_ours && !self.has_had(producer.0, epoch..=epoch, state) {
+            let why = format!("{marker} has {state:?} of producer {producer} in epoch {epoch}, which is not committed");
+            fail_without_fork(partitions, id, why);
+        }
+    }
+
+    /// Checks that a producer learns of a state only after its record is committed.
+    pub(super) fn check_response(&mut self, exchange: &Exchange<impl Request>) {
+        exchange.if_of(|request: InitProducerIdRequest, response| {
+            let (id, epoch) = (response.producer_id.0, response.producer_epoch);
+            let is_right = match request.transactional_id {
+                _ if response.error_code != 0 => true,
+                Some(_) => self.has_had(id, epoch..=epoch, State::Empty),
+                None => self.given_ids.insert(id),
+            };
+            demand(is_right, &request, &response);
+        });
+        exchange.if_of(|request: AddPartitionsToTxnRequest, response| {
+            let (id, epoch) = (request.v3_and_below_producer_id.0, request.v3_and_below_producer_epoch);
+            let mut results = response.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
+            let is_added = results.any(|result| result.partition_error_code == 0);
+            demand(!is_added || self.has_had(id, epoch..=epoch, State::Ongoing), &request, &response);
+        });
+        exchange.if_of(|request: AddOffsetsToTxnRequest, response| {
+            let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+            demand(response.error_code != 0 || self.has_had(id, epoch..=epoch, State::Ongoing), &request, &response);
+        });
+        exchange.if_of(|request: EndTxnRequest, response| {
+            let epochs = request.producer_epoch..=request.producer_epoch.saturating_add(1);
+            let is_decided = self.has_had(request.producer_id.0, epochs, State::PrepareCommit);
+            demand(response.error_code != 0 || !request.committed || is_decided, &request, &response);
+        });
+    }
+
+    fn has_had(&self, producer: i64, mut epochs: RangeInclusive<i16>, state: State) -> bool {
         self.is_blind || epochs.any(|epoch| self.past.contains(&(producer, state as u8, epoch)))
-    }
-
-    pub(super) fn has_offset(&self, group: &str, topic: &str, partition: i32, offset: i64) -> bool {
-        let text = |text: &str| [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat();
-        let key = [vec![0, 1], text(group), text(topic), partition.to_be_bytes().into()].concat();
-        self.is_blind || self.offsets.contains(&(key, offset))
     }
 
     fn take_batch(&mut self, partition: &Partition, id: TopicPartition, batch: &Batch) -> Result<(), String> {
@@ -122,6 +152,15 @@ impl Coordinators {
         let open = self.open.iter().find(needs_marker).map(|(_, id)| &partitions[id]);
         open.map_or(Ok(()), |it| Err(format!("ends {before:?} before its marker in {}-{}", it.topic, it.number)))
     }
+}
+
+/// After a loss, leaders abort the transactions that no coordinator knows, and a marker may be gone.
+fn fail_without_fork(partitions: &Partitions, id: TopicPartition, why: String) {
+    let is_concerned = |it: &&Partition| it.topic == TRANSACTIONS_TOPIC || it.topic == partitions[&id].topic;
+    if !partitions.values().filter(is_concerned).any(Partition::has_forked) {
+        partitions[&id].fail("transaction out of step", why);
+    }
+    report::excuse("a transaction has lost records in a fork");
 }
 
 /// Whether a coordinator may write `next` after `before`. `None` is a tombstone, or an unknown id.

@@ -21,6 +21,8 @@ use std::time::Duration;
 const WINDOW_BYTES: usize = 256 << 10;
 /// The first and the longest pause before TCP sends a lost segment again.
 const RETRANSMIT_MICROS: (u64, u64) = (200_000, 3_000_000);
+/// The time for which a proxy keeps a connection open after it has delivered its last requests.
+const LINGER: Duration = Duration::from_millis(500);
 
 /// A fault of the way from one host to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +50,8 @@ struct End {
     incoming: VecDeque<(Duration, Duration, Segment)>,
     /// Whether the first of these waits for a link to heal. Otherwise it has an event.
     is_stalled: bool,
+    /// Whether a proxy keeps the segments for this end back.
+    is_held: bool,
     received: BytesMut,
     /// The bytes of `incoming` and `received`.
     unread_bytes: usize,
@@ -121,6 +125,43 @@ pub fn reset(one: Host, other: Host) {
             }
         }
     });
+}
+
+/// The accepted ends of connections whose requests a proxy keeps back. New connections get through.
+pub struct HeldConnections(Vec<usize>);
+
+impl HeldConnections {
+    /// Holds the open connections between these pairs of hosts, or those that were dialled to `port`.
+    pub fn between(links: &[(Host, Host)], port: Option<u16>) -> HeldConnections {
+        with(|network| {
+            let is_hit = |end: &usize| {
+                let ((from, to, dialled), this) = (network.way_to(*end), &network.ends[*end]);
+                links.contains(&(from, to)) && port.is_none_or(|port| port == dialled) && !this.is_closed
+            };
+            let ends = Vec::from_iter((1..network.ends.len()).step_by(2).filter(is_hit));
+            ends.iter().for_each(|end| network.ends[*end].is_held = true);
+            HeldConnections(ends)
+        })
+    }
+
+    /// Resets the side that has dialled, so that it sends its requests again.
+    pub fn reset_senders(&self) {
+        with(|network| self.0.iter().for_each(|end| network.send(*end, Segment::Reset)));
+    }
+
+    /// Lets the requests arrive. The end of their connection follows later, so that they are served.
+    pub fn release(self) {
+        with(|network| {
+            for end in self.0 {
+                let closing = queue::now() + Duration::from_micros(RETRANSMIT_MICROS.1) + LINGER;
+                let this = &mut network.ends[end];
+                let endings = this.incoming.iter_mut().filter(|(.., segment)| !matches!(segment, Segment::Data(_)));
+                endings.for_each(|(_, due, _)| *due = closing);
+                this.is_held = false;
+            }
+            network.retransmit();
+        });
+    }
 }
 
 pub(super) fn power_on(host: Host) {
@@ -262,7 +303,7 @@ pub(super) fn close_all(process: ProcessId, is_silent: bool) {
 /// Hands an end its due segments. Returns its process, if that may have a task to run now.
 pub(super) fn deliver(end: usize) -> Option<ProcessId> {
     with(|network| {
-        if !network.is_open(network.way_to(end)) {
+        if network.ends[end].is_held || !network.is_open(network.way_to(end)) {
             network.ends[end].is_stalled = true;
             return None;
         }
@@ -333,7 +374,7 @@ impl Network {
     /// Lets the stalled segments go on whose links are open again. TCP pauses longer the longer it has tried.
     fn retransmit(&mut self) {
         for end in 0..self.ends.len() {
-            if self.ends[end].is_stalled && self.is_open(self.way_to(end)) {
+            if self.ends[end].is_stalled && !self.ends[end].is_held && self.is_open(self.way_to(end)) {
                 let waited = self.ends[end].incoming.front().map_or(Duration::ZERO, |(sent, ..)| queue::now() - *sent);
                 let pause_max = (waited.as_micros() as u64).clamp(RETRANSMIT_MICROS.0, RETRANSMIT_MICROS.1);
                 self.ends[end].is_stalled = false;
@@ -352,6 +393,7 @@ impl End {
             is_closed: false,
             incoming: VecDeque::new(),
             is_stalled: false,
+            is_held: false,
             received: BytesMut::new(),
             unread_bytes: 0,
             has_fin: false,

@@ -1,7 +1,8 @@
 //! A whole plan, and how a seed makes it. Each seed switches other kinds of faults and workloads on, so that one kind
 //! does not hide what another would find.
 
-use super::fault::{self, Fault, Kind, Target};
+use super::draw;
+use super::fault::{Fault, Kind, Target};
 use super::shape::{MIRROR_NODES, Shape};
 use crate::branches;
 use anyhow::{Context, ensure};
@@ -119,12 +120,16 @@ impl Plan {
         kinds.extend(chance.some(&of_bucket, if sets_up(&workloads, "tier") { count.div_ceil(3) } else { 0 }));
         let mut kinds = choices.faults.clone().unwrap_or(kinds);
         kinds.retain(|kind| sets_up(&workloads, "tier") || !kind.is_of_bucket());
-        let mut faults = fault::generate(&mut chance, &kinds, &shape, seconds, sets_up(&workloads, "link"));
+        let mut faults = draw::faults(&mut chance, &kinds, &shape, seconds, sets_up(&workloads, "link"));
         // A verdict on health needs time to form. A few long faults also reach the timeouts that short ones miss.
         if chance.one_in(if has("health") { 2 } else { 12 }) {
-            faults = fault::few_and_long(&mut chance, faults);
+            faults = draw::few_and_long(&mut chance, faults);
+        } else if chance.one_in(4) && choices.faults.is_none() {
+            faults.retain(|_| chance.one_in(3));
+            faults.extend(draw::successions(&mut chance, &shape, seconds));
+            faults.sort_by_key(|fault| fault.at_ms);
         }
-        let lasting = fault::generate_lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
+        let lasting = draw::lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
         let mut shape = shape.with_expiry(&mut chance, &workloads);
         // The list of all schemas must fit into the share of the responses.
         shape.limits.retain(|name, _| name != "buffer divisor" || !(has("schemas") || has("crossing")));

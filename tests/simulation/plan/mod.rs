@@ -1,5 +1,6 @@
 //! The plan of a run: the cluster's shape, the workloads and the faults. A seed makes one, and a TOML file keeps one.
 
+mod draw;
 pub mod fault;
 mod generate;
 pub mod shape;

@@ -6,6 +6,7 @@ use highwater_config::node::NodeConfig;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 /// The nodes of the second cluster.
 pub const MIRROR_NODES: usize = 3;
@@ -23,6 +24,9 @@ pub struct Shape {
     pub log_disks: usize,
     pub latency_us: u64,
     pub sync_us: u64,
+    /// Clients and faults act at multiples of this time where they can, so that they collide. 0 turns that off.
+    #[serde(default)]
+    pub beat_ms: u64,
     /// Broker configs.
     #[serde(default)]
     pub configs: Configs,
@@ -116,6 +120,7 @@ impl Shape {
             log_disks: mostly_first(chance, &[0, 1, 2, 3]),
             latency_us: mostly_first(chance, &[200, 30, 2_000]),
             sync_us: mostly_first(chance, &[500, 50, if has_tiny_segments { 1_500 } else { 8_000 }]),
+            beat_ms: *chance.choose(&[0, 0, 50, 200]),
             configs,
             limits: LIMITS.iter().map(|(name, values)| (name.to_string(), mostly_first(chance, values))).collect(),
         }
@@ -141,6 +146,7 @@ impl Shape {
         );
         ensure!(self.log_disks <= 8, "a node has 8 log_disks at most");
         ensure!(self.latency_us.max(self.sync_us) <= 100_000, "latency_us and sync_us are 100000 at most");
+        ensure!(self.beat_ms <= 10_000, "beat_ms is 10000 at most");
         for (name, value) in &self.limits {
             let known = LIMITS.iter().find(|(known, _)| known == name);
             let (_, values) = known.with_context(|| format!("{name:?} is no limit that a plan can set"))?;
@@ -155,6 +161,12 @@ impl Shape {
             &[],
         )?;
         Ok(())
+    }
+
+    /// Returns the time from `now` to the last beat within a pause, or the whole pause if it has none.
+    pub fn until_beat(&self, now: Duration, pause: Duration) -> Duration {
+        let past_beat = (now + pause).as_micros().checked_rem(u128::from(self.beat_ms) * 1_000).unwrap_or(0);
+        pause.checked_sub(Duration::from_micros(past_beat as u64)).filter(|rest| !rest.is_zero()).unwrap_or(pause)
     }
 
     /// Whether records count as held before they are synced. A power cut then takes data from a node.

@@ -50,6 +50,8 @@ pub async fn run(plan: &Plan, printing: &Printing, is_captured: bool) -> anyhow:
         .process_group(0)
         .args([CHILD, &plan.seed.to_string(), verbosity, printing.log.as_deref().unwrap_or("off")])
         .env_clear()
+        // jemalloc would return free memory after simulated seconds, and fault it in again at once.
+        .env("_RJEM_MALLOC_CONF", "dirty_decay_ms:-1")
         .envs(std::env::var("RUST_BACKTRACE").map(|value| ("RUST_BACKTRACE", value)))
         .stdin(Stdio::piped())
         .stdout(if is_captured { Stdio::piped() } else { Stdio::inherit() })

@@ -1,10 +1,10 @@
 //! The balancer evens out topics that lie on three brokers, and fills a broker that joins in the middle of the faults.
 
-use super::clocks;
 use super::commands::sender::{FULL_RATE, Sender};
 use super::commands::view::{View, is_moving, target};
 use super::plain::{IDEMPOTENT, Traffic};
 use crate::clients::client::Client;
+use crate::cluster::clocks;
 use crate::machine::{self, seam, trace};
 use crate::plan::shape::{Configs, Roles};
 use crate::report;

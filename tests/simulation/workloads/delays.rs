@@ -1,12 +1,12 @@
 //! Producers write to a schedule topic, and a reader checks each record that arrives in its target.
 
-use super::clocks;
 use super::plain::read_of;
 use crate::clients::client::{Client, Failure};
 use crate::clients::configs::ResourceType;
 use crate::clients::producer::Producer;
 use crate::clients::reader::{EARLIEST, LATEST, Reader, Record};
 use crate::cluster::Cluster;
+use crate::cluster::clocks;
 use crate::machine::host::FIRST_WALL_MS;
 use crate::machine::{self, now_ms};
 use crate::report::{self, fail};

@@ -2,9 +2,9 @@
 //!
 //! The client runs on the director's host, because no node can notice a cut between itself and a client.
 
-use super::clocks;
 use crate::clients::client::{Client, Failure};
 use crate::clients::producer::Producer;
+use crate::cluster::clocks;
 use crate::cluster::node::Node;
 use crate::machine::{self, seam};
 use crate::report;

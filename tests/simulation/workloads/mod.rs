@@ -3,7 +3,7 @@
 
 mod acls;
 mod balancer;
-mod clocks;
+mod churn;
 mod commands;
 pub mod crossing;
 mod delays;

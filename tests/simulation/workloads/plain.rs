@@ -20,6 +20,7 @@ pub use self::traffic::{ACKS_ALL, ACKS_ONE, IDEMPOTENT, PROGRESS_MAX, Traffic, r
 use crate::clients::client::Client;
 use crate::clients::producer::Producer;
 use crate::run::Run;
+use crate::workloads::churn;
 use crate::{machine, report};
 use futures::future::{OptionFuture, join_all};
 use std::collections::BTreeSet;
@@ -35,6 +36,7 @@ pub async fn play(run: Rc<Run>) {
         checker.create_topic(&traffic.topic, traffic.partitions, &[]).await;
     }
     let expiry = expiry::prepare(&run, &checker).await;
+    let churn = churn::prepare(&run, "plain").await;
     run.prepared().await;
 
     // A producer that a broker may forget at any time has no more promise than one without idempotence.
@@ -52,6 +54,7 @@ pub async fn play(run: Rc<Run>) {
         OptionFuture::from((!chance.one_in(3)).then(|| wide::start_reader(&run, &topics))),
         OptionFuture::from(expiry),
         collect_producer_ids(&run),
+        churn,
     );
     for traffic in &topics {
         traffic.read_back_and_judge(&checker).await;

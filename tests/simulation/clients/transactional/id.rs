@@ -1,9 +1,9 @@
 //! Knows all producers of one transactional id, and so whether a broker may refuse one of them.
 
 use super::strays::Stray;
-use crate::clients::ages;
 use crate::clients::client::Failure;
 use crate::cluster::Cluster;
+use crate::cluster::clocks;
 use crate::machine::{self, seam};
 use crate::plan::Plan;
 use crate::plan::shape::Configs;
@@ -111,7 +111,7 @@ impl Tenure {
     }
 
     pub(super) fn may_have_expired(&self) -> bool {
-        self.id.expiration.is_some_and(|time| ages::wall_age_max(&self.cluster, self.used_at.get()) >= time)
+        self.id.expiration.is_some_and(|time| clocks::wall_age_max(&self.cluster, self.used_at.get()) >= time)
     }
 
     /// Returns the cause of an error, unless that is another producer. Fails the run if no producer may get the error.
@@ -130,11 +130,11 @@ impl Tenure {
 
     fn cause_of_abort(&self) -> Option<Cause> {
         let (since, timeout) = (self.began_at.get(), self.id.timeout);
-        let age = ages::monotonic_age_max(&self.cluster, since);
+        let age = clocks::monotonic_age_max(&self.cluster, since);
         if age >= timeout {
             return Some(Cause::Timeout);
         }
-        let is_skewed = self.id.was_loaded_since(since) && age + ages::skew_max(&self.cluster, since) >= timeout;
+        let is_skewed = self.id.was_loaded_since(since) && age + clocks::skew_max(&self.cluster, since) >= timeout;
         is_skewed.then_some(Cause::TimeoutBySkew)
     }
 

@@ -11,5 +11,5 @@ mod requests;
 mod store;
 
 pub use self::objects::{Bucket, Effect};
-pub use self::requests::{BucketFault, harm, heal, of};
+pub use self::requests::{BucketFault, harm, heal, of, read_by};
 pub(super) use self::store::open;

@@ -4,7 +4,9 @@
 //! look at a bucket first serves the requests that have arrived since the last one, in the order of their arrival.
 
 use super::objects::{Arrival, Bucket, Effect};
+use crate::machine::host::Host;
 use crate::machine::{queue, trace};
+use bytes::Bytes;
 use object_store::{Error, Result};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -41,6 +43,8 @@ struct Service {
     /// The requests that wait while the store is down.
     held: Vec<Request>,
     sent: u64,
+    /// The objects of which each host has been served a part.
+    read: BTreeMap<Host, BTreeMap<String, Bytes>>,
 }
 
 thread_local! {
@@ -50,6 +54,17 @@ thread_local! {
 /// Lets `work` look at a bucket, or change it, without time and without faults.
 pub fn of<T>(url: &str, work: impl FnOnce(&mut Bucket) -> T) -> T {
     with_service(|service| work(service.buckets.entry(url.to_string()).or_default()))
+}
+
+/// Returns the objects below a directory of which a host has ever been served a part, each with its name.
+pub fn read_by(host: Host, directory: &str) -> Vec<(String, Bytes)> {
+    with_service(|service| {
+        let objects = service.read.entry(host).or_default().range(directory.to_string()..);
+        objects
+            .take_while(|(name, _)| name.starts_with(directory))
+            .map(|(name, it)| (name.clone(), it.clone()))
+            .collect()
+    })
 }
 
 pub fn harm(fault: BucketFault) {
@@ -89,6 +104,9 @@ pub(super) async fn send<T: Send + 'static>(
                 if verb == "put" && service.faults.contains(&BucketFault::Full) {
                     bucket.change(name.clone(), Effect::Refused, arrival);
                     return Err(refusal("400 Bad Request", "XMinioAdminBucketQuotaExceeded"));
+                }
+                if let Some(object) = bucket.objects.get(&name).filter(|_| verb == "get") {
+                    service.read.entry(host).or_default().insert(name.clone(), object.bytes.clone());
                 }
                 work(bucket, arrival)
             });

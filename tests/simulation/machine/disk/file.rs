@@ -5,6 +5,7 @@ use std::ops::Range;
 
 pub(super) const PAGE_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;
+const ZEROS: &[u8] = &[0; PAGE_BYTES];
 
 /// Which unsynced changes survive a power cut or a failed sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,11 +132,19 @@ impl File {
 
 impl Content {
     fn apply(&mut self, change: &Change) {
-        change.lengthen(&mut self.length);
-        self.bytes.resize(self.bytes.len().max(change.end()).min(self.length), 0);
-        if let Change::Write(position, bytes) = change {
-            self.bytes[*position..][..bytes.len()].copy_from_slice(bytes);
+        self.bytes.truncate(*change.lengthen(&mut self.length));
+        let Change::Write(position, bytes) = change else { return };
+        let is_beyond = *position >= self.bytes.len();
+        // A new journal is filled with zeros, and most of them are never replaced.
+        if is_beyond && bytes.len() > PAGE_BYTES && bytes.chunks(PAGE_BYTES).all(|page| ZEROS.starts_with(page)) {
+            return;
         }
+        while self.bytes.len() < *position {
+            self.bytes.extend_from_slice(&ZEROS[..PAGE_BYTES.min(position - self.bytes.len())]);
+        }
+        let (replacing, adding) = bytes.split_at(bytes.len().min(self.bytes.len() - position));
+        self.bytes[*position..][..replacing.len()].copy_from_slice(replacing);
+        self.bytes.extend_from_slice(adding);
     }
 
     fn copy(&self, position: usize, into: &mut [u8]) {

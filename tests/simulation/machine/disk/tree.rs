@@ -108,8 +108,9 @@ impl Disk {
 
     /// Returns a file's bytes as readers see them, or as the disk has them. Zeros at its end may be missing.
     pub fn content(&self, path: &Path, is_durable: bool) -> &[u8] {
-        match self.find(path).map(|inode| self.node(inode)) {
-            Ok(Node::File(file)) => file.written(is_durable),
+        let inode = if is_durable { self.find_durable(path) } else { self.find(path).ok() };
+        match inode.map(|inode| self.node(inode)) {
+            Some(Node::File(file)) => file.written(is_durable),
             _ => &[],
         }
     }

@@ -152,7 +152,10 @@ async fn list_everywhere(model: &Model) -> Result<(), String> {
         }
     }))
     .await;
-    let behind = Vec::from_iter(behind().iter().map(|node| node.id));
+    // A deletion may have made the newest version equal to an earlier one.
+    let versions = model.versions.borrow();
+    let differs = |id: &i32| versions[model.floor(*id)] != versions[model.newest()];
+    let behind = Vec::from_iter(behind().iter().map(|node| node.id).filter(differs));
     if behind.is_empty() { Ok(()) } else { Err(format!("{behind:?} lack version {}", model.newest())) }
 }
 

@@ -1,11 +1,11 @@
-//! One queue with all features, through faults, a rollback, a recovery and a switch of sites. `docs/crossing.md` says
-//! what is checked.
+//! One queue with all features, through faults, a rollback, a recovery and a switch of sites. `docs/crossing.md` lists
+//! the checks.
 //!
 //! ```text
 //! producer ─→ schedule topic ─→ queue ─→ workers of `jobs` ─→ dead letters        all tiered, and all mirrored
 //!
 //! play ─→ setup ─→ shift: one generation of clients ─→ rollback, recovery, takeover: each ends a shift or runs in one
-//!                    └→ ledger: what each record must become ←─ fates: what the group has done with it
+//!                    └→ ledger: the promise for each record ←─ fates: the group's deliveries and letters
 //! ```
 
 mod fates;

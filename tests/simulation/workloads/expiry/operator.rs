@@ -1,4 +1,4 @@
-//! An operator who commits and deletes the offsets of a small group, and the group itself, whatever its members do.
+//! An operator who commits and deletes the offsets of a small group, and deletes the group, also while it has members.
 
 use super::group::{PARTITIONS, READ_TOPIC, SmallGroup, some_places};
 use crate::clients::group_coordinator::{GroupCoordinator, first_error};

@@ -3,10 +3,10 @@
 //!
 //! A response may be late, so a worker knows only that its lock began between its request and the response.
 
+use crate::cluster::clocks;
 use crate::machine::host::Host;
 use crate::machine::now_ms;
 use crate::report::{self, fail};
-use crate::workloads::clocks;
 use crate::workloads::queue::LOCK_DURATION_MS;
 use chaos_checker::chance::mix;
 use chaos_checker::history::Value;

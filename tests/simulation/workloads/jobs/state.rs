@@ -2,9 +2,9 @@
 
 use super::ledger::Ledger;
 use crate::cluster::Cluster;
+use crate::cluster::clocks;
 use crate::machine::host::Host;
 use crate::run::{Progress, Run};
-use crate::workloads::clocks;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

@@ -2,9 +2,9 @@
 //!
 //! A producer learns whether the log still knows it by sending its last batch again: the offset stays, or is a new one.
 
-use crate::clients::ages;
 use crate::clients::client::Client;
 use crate::clients::producer::Producer;
+use crate::cluster::clocks;
 use crate::run::{Phase, Run, within};
 use crate::{machine, report};
 use bytes::Bytes;
@@ -77,7 +77,7 @@ impl Sleeper {
     /// Fails the run if the log has forgotten the producer before any clock has shown the expiration time.
     async fn is_forgotten(&self, expiration: Duration) -> bool {
         let (offset, client) = (self.send().await, &self.producer.client);
-        let age = ages::wall_age_max(&client.cluster, self.sent_at);
+        let age = clocks::wall_age_max(&client.cluster, self.sent_at);
         if offset != self.offset && age < expiration {
             let evidence =
                 format_args!("{} wrote {TOPIC}@{} again at {offset}, after {age:.3?}", client.name, self.offset);

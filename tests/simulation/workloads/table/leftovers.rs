@@ -5,9 +5,9 @@
 
 use super::shared::Shared;
 use crate::checks::replicas::Log;
+use crate::cluster::clocks;
 use crate::machine;
 use crate::machine::host::{FIRST_WALL_MS, Host};
-use crate::workloads::clocks;
 use chaos_checker::history::table::{Content, Row};
 use std::collections::BTreeSet;
 use std::time::Duration;

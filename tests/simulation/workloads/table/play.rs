@@ -7,6 +7,7 @@ use crate::clients::transactional::Protocol;
 use crate::machine;
 use crate::plan::shape::Configs;
 use crate::run::Run;
+use crate::workloads::churn;
 use chaos_checker::history::{History, PlaceName};
 use futures::future::join_all;
 use std::cell::RefCell;
@@ -44,6 +45,7 @@ pub async fn play(run: Rc<Run>) {
         ("internal.segment.bytes", &segment_bytes),
     ];
     client.create_topic(TOPIC, partitions, &configs).await;
+    let churn = churn::prepare(&run, "table").await;
     run.prepared().await;
 
     let protocols = [None, None, Some(Protocol::Classic), Some(Protocol::Kip890)];
@@ -52,6 +54,6 @@ pub async fn play(run: Rc<Run>) {
     });
     let restorers = (0..partitions)
         .map(|partition| run.spawn_client(partition as usize, restorer::restore(shared.clone(), partition)));
-    futures::join!(join_all(writers), join_all(restorers));
+    futures::join!(join_all(writers), join_all(restorers), churn);
     copies::judge(&shared, &client).await;
 }

@@ -4,10 +4,10 @@
 use super::shared::{Shared, TOPIC};
 use crate::clients::client::Client;
 use crate::clients::reader::Reader;
+use crate::cluster::clocks;
 use crate::machine::now_ms;
 use crate::report;
 use crate::run::Needs;
-use crate::workloads::clocks;
 use crate::workloads::plain::PROGRESS_MAX;
 use chaos_checker::history::Place;
 use chaos_checker::history::table::{Content, Fate, Row};

@@ -92,7 +92,7 @@ async fn attempt(site: &Site, client: &Client) -> Result<(), String> {
     };
     match TierClient::new(any_node(client)).describe(DescribeTierRequest::default()).await {
         Ok(described) if described.get_ref().state == "owner" => Ok(()),
-        _ => Err(why),
+        described => Err(format!("{why}; {:?}", described.map(|it| it.into_inner().problem))),
     }
 }
 

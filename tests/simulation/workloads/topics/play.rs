@@ -8,6 +8,7 @@ use super::traffic::{PARTITIONS_MAX, Traffic};
 use crate::machine;
 use crate::report;
 use crate::run::{Run, within};
+use crate::workloads::churn;
 use crate::workloads::commands::sender::{Outcome, Sender};
 use crate::workloads::commands::view::{View, stores_purges};
 use highwater_proto::admin::{
@@ -36,11 +37,12 @@ struct Operator {
 
 pub async fn play(run: Rc<Run>) {
     let retention = Retention::create(&run).await;
+    let churn = churn::prepare(&run, "topics").await;
     run.prepared().await;
     let (sender, traffic) = (Sender::new(&run, "topics"), Traffic::new(&run, TOPIC));
     let (model, purges) = Default::default();
     let operator = Operator { run: run.clone(), sender, traffic, model, purges, topic: None };
-    futures::join!(operator.play(), retention.play(&run));
+    futures::join!(operator.play(), retention.play(&run), churn);
 }
 
 impl Operator {

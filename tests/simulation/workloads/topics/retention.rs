@@ -3,10 +3,10 @@
 use super::ledger::{LogId, log_id};
 use super::traffic::Traffic;
 use crate::clients::client::Client;
+use crate::cluster::clocks;
 use crate::machine;
 use crate::report;
 use crate::run::{Run, within};
-use crate::workloads::clocks;
 use crate::workloads::commands::view::View;
 use std::rc::Rc;
 use std::time::Duration;

@@ -4,8 +4,9 @@
 
 use super::shared::Shared;
 use crate::clients::client::{Client, CoordinatorKind, Failure, check};
+use crate::clients::slow_proxy;
 use crate::clients::transactional::{Protocol, TransactionalId};
-use crate::clients::{ages, slow_proxy};
+use crate::cluster::clocks;
 use crate::run::{Phase, within};
 use crate::{machine, report};
 use highwater_client::messages::text;
@@ -45,7 +46,7 @@ pub async fn await_all(shared: &Shared, client: &Client) {
             return;
         };
         // An id's record has the time of day of its last use, and no coordinator can know that its clock was ahead.
-        let skew = ages::skew_max(&client.cluster, started_at);
+        let skew = clocks::skew_max(&client.cluster, started_at);
         let deadline = slow_proxy::DELAY_MAX + shared.timeout + expiration + skew + REMOVAL_MAX;
         if is_gone(client, &name).await.is_ok() || skew <= AWAITED_SKEW_MAX {
             within(deadline, format_args!("the id {name} did not expire"), async || is_gone(client, &name).await).await;

@@ -6,6 +6,7 @@ use crate::clients::client::Client;
 use crate::clients::transactional::stable_offset;
 use crate::plan::shape::Configs;
 use crate::run::Run;
+use crate::workloads::churn;
 use crate::{machine, report};
 use chaos_checker::history::{History, Place, PlaceName};
 use futures::future::join_all;
@@ -46,6 +47,7 @@ pub async fn play(run: Rc<Run>) {
     });
     let client = Client::new(&run.cluster, "txn-checker");
     client.create_topic(TOPIC, partitions, &[]).await;
+    let churn = churn::prepare(&run, "transactions").await;
     run.prepared().await;
 
     futures::join!(
@@ -54,6 +56,7 @@ pub async fn play(run: Rc<Run>) {
         readers::follow_in_sessions(&shared),
         judgement::repeat_until_stopped(&shared),
         search_until_stopped(&run, &client),
+        churn,
     );
 
     readers::read_back(&shared, &client).await;

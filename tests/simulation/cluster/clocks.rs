@@ -2,9 +2,12 @@
 //!
 //! No design avoids them, because a broker cannot know that its clock is wrong. The clients' clocks are always right.
 
-use crate::cluster::Cluster;
+use super::members::Cluster;
 use crate::machine::{self, host::Host};
 use std::time::Duration;
+
+/// Brokers round their times to milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
 
 /// Returns the hosts of a cluster's brokers. Removed brokers count too, because the times that they stored remain.
 pub fn of_brokers(cluster: &Cluster) -> Vec<Host> {
@@ -31,4 +34,20 @@ pub fn latest_shown_ms(hosts: &[Host], since: Duration) -> i64 {
 /// Returns the time of day on a host's clock.
 pub fn wall_ms(host: Host) -> i64 {
     host.latest_wall_ms(machine::now())
+}
+
+/// Returns the most time that the monotonic clock of one broker has shown since then.
+pub fn monotonic_age_max(cluster: &Cluster, since: Duration) -> Duration {
+    (machine::now() - since).mul_f64(fastest_rate(&of_brokers(cluster), since)) + ROUNDING
+}
+
+/// Returns the highest age that a broker can have computed for a time of day which any broker has noted since then.
+pub fn wall_age_max(cluster: &Cluster, since: Duration) -> Duration {
+    machine::now() - since + skew_max(cluster, since)
+}
+
+/// Returns the most by which the errors of two readings of the brokers' wall clocks have differed since then.
+pub fn skew_max(cluster: &Cluster, since: Duration) -> Duration {
+    let (least_ms, most_ms) = lead_range_ms(&of_brokers(cluster), since);
+    Duration::from_millis(most_ms.abs_diff(least_ms)) + ROUNDING
 }
