@@ -110,7 +110,10 @@ pub(super) fn rewrite(partition: &mut Partition, broker: BrokerId, log: &Partiti
     let tip = if start < end { kept } else { partition.committed_at(replica.era, end) };
     // A mirror's log may end in a gap for a moment.
     let tip = tip.or(replica.tip.and_then(|tip| tip.up_to(end)).filter(|_| start < end));
+    let is_forked = replica.tip.is_some_and(|tip| Some(tip.header.leader_epoch) < replica.era);
+    let is_copied_again = replica.is_mirror && partition.was_compacted && is_forked && start == end;
     let replica = partition.replica(broker);
+    replica.is_copied_again |= is_copied_again;
     replica.cut_off =
         replica.tip.filter(|tip| tip.end() > end && start < end).map(|tip| tip.at(end)).or(replica.cut_off);
     (replica.start, replica.end, replica.tip, replica.is_rewritten) = (start, end, tip, true);

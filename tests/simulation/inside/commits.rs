@@ -65,6 +65,7 @@ pub(super) fn check_holders(partition: &Partition, lineage: Lineage, moment: &st
             // The broker has gone on after a recovery, and its former cluster does not know that.
             Some(replica) if replica.lineage != lineage => {}
             Some(replica) if replica.holds(committed) && replica.durable_end.max(replica.start) >= *synced_end => {}
+            Some(replica) if replica.is_copied_again => report::excuse("a cut has emptied a compacted mirror"),
             Some(replica) if replica.has_lost => report::excuse("a replica has not reported its loss yet"),
             _ => {
                 let (isr, elr, own) = (&state.isr, &state.elr, replica.map(|replica| replica.describe()));
@@ -76,6 +77,14 @@ pub(super) fn check_holders(partition: &Partition, lineage: Lineage, moment: &st
                 );
             }
         }
+    }
+}
+
+/// Ends the excuse of an emptied mirror once it has the committed records again.
+pub(super) fn end_second_copy(partition: &mut Partition, broker: BrokerId) {
+    let replica = &partition.replicas[&broker];
+    if replica.is_copied_again && partition.eras.get(&replica.era).is_some_and(|era| replica.holds(era.committed)) {
+        partition.replica(broker).is_copied_again = false;
     }
 }
 

@@ -93,6 +93,8 @@ pub(super) struct Replica {
     pub is_mirror: bool,
     /// A fault has taken records, and the replica has not joined the ISR since.
     pub has_lost: bool,
+    /// A reversal has cut into the compacted part of this mirror, which has not copied all records again yet.
+    pub is_copied_again: bool,
     /// The log was opened with an end below its high watermark, and its damage is not repaired yet.
     pub is_short: bool,
     /// The broker was taken out of the partition since the log was opened.

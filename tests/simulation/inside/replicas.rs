@@ -70,6 +70,7 @@ pub(super) fn check(partition: &mut Partition, log: &PartitionLog, view: &Replic
     } else if high > high_before || view.is_new {
         commits::check_known_commit(partition, log, view);
     }
+    commits::end_second_copy(partition, broker);
     if is_rewritten || view.is_new {
         commits::check_holders(partition, view.image.lineage(), "after a cut or a restart");
     }
@@ -112,6 +113,7 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         is_mirror: false,
         has_lost: before.as_ref().is_some_and(|before| before.has_lost),
         is_short: before.as_ref().is_some_and(|before| before.is_short || end < before.high_watermark),
+        is_copied_again: before.as_ref().is_some_and(|before| before.is_copied_again),
         has_left: false,
         cut_off: None,
         is_rewritten: false,

@@ -42,8 +42,9 @@ pub(super) fn faults(chance: &mut Random, kinds: &[Kind], shape: &Shape, seconds
 
 /// Returns series of quick changes of leaders, during each of which one broker neither fetches nor is fetched from. The
 /// replicas' logs then part in several epochs, which single faults hardly ever achieve.
-pub(super) fn successions(chance: &mut Random, shape: &Shape, seconds: u64) -> Vec<Fault> {
-    let brokers = Vec::from_iter((1..).zip(&shape.nodes).filter(|(_, roles)| **roles != Roles::Controller));
+pub(super) fn successions(chance: &mut Random, shape: &Shape, seconds: u64, mirror: bool) -> Vec<Fault> {
+    let nodes = if mirror { &[Roles::Both; MIRROR_NODES][..] } else { &shape.nodes };
+    let brokers = Vec::from_iter((1..).zip(nodes).filter(|(_, roles)| **roles != Roles::Controller));
     let any_broker = |chance: &mut Random| vec![Target::Node(chance.choose(&brokers).0)];
     let (mut faults, mut at_ms) = (Vec::new(), chance.between(500, 4_000));
     while at_ms < seconds * 1_000 {
@@ -58,8 +59,7 @@ pub(super) fn successions(chance: &mut Random, shape: &Shape, seconds: u64) -> V
         }
         at_ms += chance.between(2_000, 10_000);
     }
-    faults.retain(|fault| fault.at_ms < seconds * 1_000);
-    faults
+    faults.into_iter().filter(|fault| fault.at_ms < seconds * 1_000).map(|fault| Fault { mirror, ..fault }).collect()
 }
 
 /// Keeps a few of the faults, and lets each last for up to a minute.

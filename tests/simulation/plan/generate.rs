@@ -126,7 +126,8 @@ impl Plan {
             faults = draw::few_and_long(&mut chance, faults);
         } else if chance.one_in(4) && choices.faults.is_none() {
             faults.retain(|_| chance.one_in(3));
-            faults.extend(draw::successions(&mut chance, &shape, seconds));
+            let hits_mirror = sets_up(&workloads, "link") && chance.one_in(2);
+            faults.extend(draw::successions(&mut chance, &shape, seconds, hits_mirror));
             faults.sort_by_key(|fault| fault.at_ms);
         }
         let lasting = draw::lasting(&mut chance, &kinds, &shape, seconds).filter(|_| chance.one_in(2));
