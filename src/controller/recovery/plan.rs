@@ -148,11 +148,12 @@ fn judge_topic(before: &Image, image: &Image, topic: &Topic, logs: &BTreeMap<Bro
 fn doubt_tails(image: &mut Image, recovery: &Recovery, logs: &BTreeMap<BrokerId, BrokerLogs>) {
     for topic in Vec::from_iter(image.topics.keys().copied()) {
         let judged = recovery.topics.get(&topic.to_string()).into_iter().flat_map(|topic| &topic.partitions);
-        for (number, judged) in (0..).zip(judged).filter(|(_, judged)| judged.verdict() == Verdict::MayBeMissing) {
+        for (number, judged) in (0..).zip(judged).filter(|(_, judged)| judged.verdict() != Verdict::Complete) {
             let id = TopicPartition::new(topic, number);
             let log = judged.leader.and_then(|leader| logs.get(&BrokerId(leader))?.replicas.get(&id));
+            let log = log.filter(|log| log.high_watermark < log.end);
             if let Some(log) = log.filter(|log| image.may_have_replaced(id, LeaderEpoch(log.last_epoch))) {
-                image.doubt_recovered_tail(id, LeaderEpoch(log.last_epoch), Offset(log.high_watermark.min(log.end)));
+                image.doubt_recovered_tail(id, LeaderEpoch(log.last_epoch), Offset(log.high_watermark));
             }
         }
     }
@@ -302,11 +303,12 @@ mod tests {
 
     #[test]
     fn groups_go_back_to_the_high_watermark_of_a_survivor_that_missed_a_leader() {
-        for (last_epoch, expected) in [(2, 30), (3, 50)] {
+        // Only a checkpoint may tell of the later leader, so the survivor may still seem to be in sync.
+        for (last_epoch, other, expected) in [(2, 3, 30), (2, 1, 30), (3, 3, 50)] {
             let mut image = image_with(&[1, 2, 3]);
             image.features.insert(LEVEL_FEATURE.into(), 6);
             let id = TopicPartition::new(topic(&mut image, "t", 1, &[&[1, 2, 3]]), 0);
-            edit(&mut image, id, |it| (it.isr, it.leader) = (vec![BrokerId(2), BrokerId(3)], Some(BrokerId(2))));
+            edit(&mut image, id, |it| (it.isr, it.leader) = (vec![BrokerId(2), BrokerId(other)], Some(BrokerId(2))));
             edit(&mut image, id, |it| it.leader_epoch = LeaderEpoch(3));
             let replicas = [(id, ReplicaEnds { last_epoch, end: 50, high_watermark: 30, ..Default::default() })].into();
             let logs = BTreeMap::from([(BrokerId(1), BrokerLogs { file: None, has_lost_page_cache: false, replicas })]);
