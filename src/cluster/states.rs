@@ -93,7 +93,7 @@ fn states_in(local_partitions: &LocalPartitions, partitions: &[TopicPartition]) 
             return Some(ReplicaState::offline(*id));
         }
         let partition = local_partitions.get(*id)?;
-        let status = partition.status();
+        let status = partition.open_status()?;
         let follower = |(broker, end): (BrokerId, Option<Offset>)| FollowerProgress {
             broker,
             end,

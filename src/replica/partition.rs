@@ -284,6 +284,11 @@ impl Partition {
         Some(log.size_bytes())
     }
 
+    /// Returns the status unless the partition has stopped. It then has no log, which is not the same as an empty one.
+    pub fn open_status(&self) -> Option<PartitionStatus> {
+        Some(self.status()).filter(|_| self.state.lock().log.is_some())
+    }
+
     /// Returns the status if this replica leads. Does not wait for a follower's truncation.
     pub fn leader_status(&self) -> Option<PartitionStatus> {
         self.check_not_truncating().ok()?;
