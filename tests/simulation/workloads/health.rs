@@ -12,6 +12,7 @@ use crate::run::{Needs, Run, within};
 use futures::future::join_all;
 use highwater_proto::admin::doctor_client::DoctorClient;
 use highwater_proto::admin::{FindProblemsRequest, FindProblemsResponse, Finding, Severity, Verdict};
+use kafka_protocol::error::ResponseError::RequestTimedOut;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,6 +27,8 @@ const WRONG_MAX: Duration = Duration::from_secs(25);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// The difference between clocks at which the doctor warns, less its error of measurement.
 const CLOCK_WARNING_MS: i64 = 990;
+/// The doctor's words for a slow disk.
+const SLOW_DISK_SIGN: &str = "far longer than elsewhere";
 /// The limit on open files below which the doctor warns.
 const OPEN_FILES_MIN: u64 = 16_144;
 
@@ -105,10 +108,12 @@ async fn watch(run: &Run, failing: &Failing) {
             let found =
                 nodes.iter().zip(&verdicts).find(|(node, _)| node.id == id).and_then(|(_, found)| found.as_ref());
             let said = found.map(problems).unwrap_or_default();
-            let evidence = format!(
-                "for {WRONG_MAX:?}, writes to {TOPIC}-{partition} got {why}, and node {id} said that clients work: {said}"
-            );
-            report::fail("wrong verdict", evidence);
+            // The writer waits for three seconds, and real producers for thirty.
+            if why != Failure::Refused(RequestTimedOut) || !said.contains(SLOW_DISK_SIGN) {
+                let evidence = format!("writes to {TOPIC}-{partition} got {why}, and node {id} said that clients work");
+                report::fail("wrong verdict", format_args!("for {WRONG_MAX:?}, {evidence}: {said}"));
+            }
+            report::excuse("writes time out behind a disk that the verdict calls slow");
         }
         if let Some((id, other)) = healthy.zip(down) {
             report::fail(
