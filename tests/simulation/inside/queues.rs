@@ -8,11 +8,15 @@ use super::transitions::first_broken;
 use crate::machine::seam;
 use highwater_group::share::records::{decode_key, decode_value};
 use highwater_group::share::states::PartitionState;
-use highwater_ids::{Offset, TopicId, TopicPartition};
+use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::share_state::RunState;
 use highwater_wire::share::{ACCEPT, REJECT, ShareAcknowledgeRequest, ShareFetchRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A leader's lease of 100 ms, on the fastest clock that a plan can have.
+const LEASE_MIN: Duration = Duration::from_millis(50);
 
 /// The share partitions, by group and partition.
 #[derive(Default)]
@@ -25,6 +29,8 @@ struct SharePartition {
     start: Offset,
     /// The offsets above `start` that a committed state has had as dead or finished.
     decided: BTreeSet<Offset>,
+    /// The time until which a former leader may deliver records, if a new one has read the state.
+    lease_end: Duration,
 }
 
 impl Queues {
@@ -44,6 +50,14 @@ impl Queues {
             let has_forked = [id, key.partition].iter().any(|id| partitions.get(id).is_none_or(|it| it.has_forked()));
             if let Some(rule) = old.as_ref().filter(|_| !has_forked).and_then(|old| broken_rule(old, &new)) {
                 partitions[&key.partition].fail("wrong share state", format_args!("{rule}\n  {old:?}\n  {new:?}"));
+            }
+            if new.sequence > 0 && batch.written_at < queue.lease_end && !has_forked {
+                let evidence = format!("the former leader's lease lasts until {:?}\n  {new:?}", queue.lease_end);
+                partitions[&key.partition].fail("wrong share state", evidence);
+            }
+            let was_led = |old: &PartitionState| old.start >= Offset::ZERO && old.leader_epoch >= LeaderEpoch(0);
+            if old.is_some_and(|old| was_led(&old) && old.leader_epoch < new.leader_epoch) {
+                queue.lease_end = batch.written_at + LEASE_MIN;
             }
             queue.start = queue.start.max(new.start);
             queue.decided.extend(decided_in(&new));
