@@ -69,6 +69,8 @@ struct Heartbeat {
 
 struct EntriesCall {
     asked: RequestSpan,
+    /// The entry behind which openraft's request began. The call itself may begin later.
+    wanted_prev: Option<LogId>,
     task: JoinHandle<Result<Answer, CallError>>,
 }
 
@@ -132,12 +134,13 @@ impl Appends {
                     let sent = Request { prev_log_id, entries, ..request };
                     none.insert(EntriesCall {
                         asked: RequestSpan::of(&sent),
+                        wanted_prev: asked.prev,
                         task: tokio::spawn(start(caller, &sent)?),
                     })
                 }
             };
             let ended = (&mut call.task).await;
-            let earlier = call.asked;
+            let (earlier, wanted_prev) = (call.asked, call.wanted_prev);
             self.entries = None;
             self.reach = match ended {
                 Ok(Ok(Answer::Conflict)) => self.reach.saturating_mul(4),
@@ -146,6 +149,10 @@ impl Appends {
                 _ => 1,
             };
             let answer = ended??;
+            // A snapshot may have filled the follower's log since. openraft cannot bear a conflict below a known match.
+            if matches!(answer, Answer::Conflict) && wanted_prev != asked.prev {
+                continue;
+            }
             match earlier.answers(&answer, &asked) {
                 Some(answer) => return Ok(answer),
                 None if earlier == asked => return Ok(answer),
