@@ -130,12 +130,12 @@ fn a_cut_that_has_begun_waits_for_a_descriptor() {
     let mut log = open(&folder, tiny());
     append(&mut log, 5);
     let plan = log.plan_truncation_at(3, 0, Offset(2)).unwrap();
-    let (shortage, epochs) = (arm(log.folder(), NO_DESCRIPTOR), log.folder().join("leader-epoch-checkpoint"));
+    let (shortage, checkpoint) = (arm(log.folder(), NO_DESCRIPTOR), log.folder().join("checkpoint"));
     let cut = std::thread::spawn(move || log.apply_truncation(plan).map(|()| log.log_end()));
     // Each try writes this file, and then fails to open its directory.
     for _try in 0..2 {
-        disk::remove_file(&epochs).unwrap();
-        while !disk::exists(&epochs) && !cut.is_finished() {
+        disk::remove_file(&checkpoint).unwrap();
+        while !disk::exists(&checkpoint) && !cut.is_finished() {
             std::thread::yield_now();
         }
     }
