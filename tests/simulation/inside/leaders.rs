@@ -24,7 +24,9 @@ pub(super) fn check(
     for follower in &leader.followers {
         let is_new = follower.end.is_some() && follower.end != before.follower_ends.get(&follower.broker).copied();
         if follower.log_start < log.log_start() && !view.is_tiered && !leader.isr.contains(&follower.broker) {
-            before.trailing_since.entry(follower.broker).or_insert(machine::now());
+            // A restart may lower a follower's start, which shows only once a fetch counts.
+            let since = if is_new { Duration::ZERO } else { machine::now() };
+            before.trailing_since.entry(follower.broker).or_insert(since);
         } else {
             before.trailing_since.remove(&follower.broker);
         }
