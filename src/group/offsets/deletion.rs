@@ -21,7 +21,7 @@ impl Coordinator {
         wanted: &[(String, Vec<i32>)],
     ) -> Result<DeletedOffsets, GroupError> {
         let (partition, handle) = self.find(group)?.ok_or(GroupError::GroupNotFound)?;
-        let (is_unwritten, receiver, deleted) = {
+        let (has_found_nothing, receiver, deleted) = {
             let mut state = handle.lock();
             if state.machine.is_share() {
                 return Err(GroupError::OtherType("share"));
@@ -49,10 +49,12 @@ impl Coordinator {
                 .collect();
             let (name, names) = (Arc::<str>::from(group), &self.runtime.names);
             let known = &state.offsets;
-            let tombstones: Vec<OffsetRecord> = wanted
+            let mut allowed = wanted
                 .iter()
                 .filter(|(topic, _)| !is_subscribed(topic))
-                .flat_map(|(topic, partitions)| partitions.iter().map(move |partition| (topic, *partition)))
+                .flat_map(|(topic, partitions)| partitions.iter().map(move |partition| (topic, *partition)));
+            let tombstones: Vec<OffsetRecord> = allowed
+                .clone()
                 .filter(|(topic, partition)| {
                     known.is_pending(topic, *partition) || known.get(topic, *partition).is_some()
                 })
@@ -61,11 +63,12 @@ impl Coordinator {
                     value: None,
                 })
                 .collect();
-            (tombstones.is_empty(), self.runtime.write_offsets(&partition, &handle, &mut state, tombstones)?, deleted)
+            let has_found_nothing = tombstones.is_empty() && allowed.next().is_some();
+            (has_found_nothing, self.runtime.write_offsets(&partition, &handle, &mut state, tombstones)?, deleted)
         };
         self.runtime.wait_for_write(receiver).await?;
         // A deposed coordinator finds nothing to delete where only its successor has an offset.
-        if is_unwritten {
+        if has_found_nothing {
             self.runtime.confirm_leadership(&partition).await?;
         }
         Ok(deleted)
