@@ -270,7 +270,7 @@ impl StartedParts {
             return Ok(());
         }
         for listener in self.config.client_listeners().chain([&self.config.replica_listener]) {
-            network::listen(&listener.bind).await.map_err(|source| port_error(listener, source))?;
+            network::try_binding(&listener.bind).await.map_err(|source| port_error(listener, source))?;
         }
         Ok(())
     }

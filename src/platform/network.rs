@@ -24,6 +24,22 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
+/// Checks that `address` can be bound. It does not listen, so a script that waits for the port is not misled.
+#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
+pub async fn try_binding(address: &str) -> io::Result<()> {
+    if_simulated!(|_| listen(address).await.map(drop));
+    let mut outcome = Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{address} has no IP address")));
+    for one in tokio::net::lookup_host(address).await? {
+        outcome = outcome.or_else(|_| {
+            let socket = socket2::Socket::new(socket2::Domain::for_address(one), socket2::Type::STREAM, None)?;
+            // As for a listener, the closed connections of an earlier process must not count.
+            socket.set_reuse_address(true)?;
+            socket.bind(&one.into())
+        });
+    }
+    outcome
+}
+
 fn lengthen_backlog(listener: &TcpListener) {
     #[cfg(feature = "simulation")]
     let TcpListener::Real(listener) = listener else { return };
