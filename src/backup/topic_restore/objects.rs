@@ -152,3 +152,26 @@ fn failure(error: TierError) -> Status {
         None => refused(error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_needs_no_segment_below_the_log_start() {
+        let (store, id) = (Store::in_memory(), |revision| ObjectId { revision, random: 0 });
+        let [from, to] = [1, 2].map(|number| TopicPartition::new(TopicId(uuid::Uuid::from_u128(number)), 0));
+        let segment = |revision, base| {
+            let base = Offset(base);
+            SegmentRef { id: id(revision), base, end: base + 10, bytes: 1, trailer_bytes: 0, newest_ms: 0 }
+        };
+        let manifest = Manifest { segments: vec![segment(1, 0), segment(2, 10)], ..Manifest::empty(from, Offset(20)) };
+        Objects::new(&store, from).put(id(3), ObjectKind::Manifest, vec![manifest.encode()]).await.unwrap();
+
+        let copy = PartitionCopy { store, from, to, allows_damage: false };
+        for (start, needed) in [(9, vec![id(1), id(2)]), (10, vec![id(2)]), (20, vec![])] {
+            let (_, objects) = copy.list(manifest.summary(id(3), None), Offset(start)).await.unwrap();
+            assert_eq!(Vec::from_iter(objects.iter().map(|object| object.0)), needed, "from {start}");
+        }
+    }
+}
