@@ -89,6 +89,8 @@ impl Watermarks {
 
     /// Called when this replica begins to lead. After an unclean election, offsets above its end get other records.
     pub(crate) fn begin_epoch(&mut self, log: &PartitionLog) {
+        // A disk error may have stopped a cut half way, before the high watermark was lowered.
+        self.fit(log);
         self.tombstones_needed_from = self.tombstones_needed_from.min(log.log_end());
     }
 
