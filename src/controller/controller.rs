@@ -344,9 +344,9 @@ impl Controller {
         elections: impl Iterator<Item = &Election>,
         told: &BTreeMap<BrokerId, Vec<ReplicaState>>,
     ) -> Result<(), ControllerError> {
-        let forks = Vec::from_iter(elections.filter_map(|election| unclean::doubtful_tail(image, election, told)));
-        for forks in forks.chunks(PARTITIONS_PER_COMMAND_MAX) {
-            let change = HistoryChange { forks: forks.to_vec(), ..HistoryChange::default() };
+        let tails = Vec::from_iter(elections.filter_map(|election| unclean::doubtful_tail(image, election, told)));
+        for tails in tails.chunks(PARTITIONS_PER_COMMAND_MAX) {
+            let change = HistoryChange { doubtful_tails: tails.to_vec(), ..HistoryChange::default() };
             self.propose(change::Kind::History(change).into()).await?;
         }
         Ok(())

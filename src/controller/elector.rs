@@ -131,7 +131,7 @@ impl Controller {
     async fn elect_uncleanly(&self, orphans: Vec<TopicPartition>) {
         let image = self.quorum.image();
         let elections = self.unclean_elections(&image, &orphans).await.unwrap_or_else(|error| {
-            logging::warn!(%error, "cannot store the forks of unclean elections; will try again");
+            logging::warn!(%error, "cannot prepare unclean elections; will try again");
             Vec::new()
         });
         for (id, election) in orphans.iter().zip(&elections) {

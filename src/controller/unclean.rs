@@ -9,7 +9,7 @@ use super::replica_states::ReplicaState;
 use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_ids::*;
 use highwater_metadata::command::{Election, ElectionReason, MetadataError};
-use highwater_metadata::history::ForkReport;
+use highwater_metadata::history::DoubtfulTail;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::intent::IntentError;
@@ -126,25 +126,26 @@ pub(crate) fn choose(
         %end,
         last_in_sync = ?partition.isr,
         eligible = ?partition.elr,
-        "UNCLEAN ELECTION: no replica that held everything is alive. Acknowledged records above {end} (epoch \
-         {last_epoch}) are lost, and what the absent replicas hold beyond it is truncated when they return"
+        "UNCLEAN ELECTION: no replica that held everything is alive. If the election succeeds, acknowledged records \
+         above {end} (epoch {last_epoch}) are lost, and what the absent replicas hold beyond it is truncated when they \
+         return"
     );
     let partition_epoch = partition.partition_epoch;
     Ok(Election { partition: id, partition_epoch, leader, reason: ElectionReason::Unclean })
 }
 
-/// Returns the fork that must be stored before `election`, if a later leader may have replaced the end of the elected
+/// Returns the tail that must be stored before `election`, if a later leader may have replaced the end of the elected
 /// log. The new leader's own report would name that end, because its high watermark rises to it at once.
 pub(crate) fn doubtful_tail(
     image: &Image,
     election: &Election,
     told: &BTreeMap<BrokerId, Vec<ReplicaState>>,
-) -> Option<ForkReport> {
+) -> Option<DoubtfulTail> {
     let (id, epoch) = (election.partition, image.partition(election.partition)?.leader_epoch);
     let state = told.get(&election.leader)?.iter().find(|state| state.partition == id)?;
-    (state.high_watermark < state.log_end && image.may_have_replaced(id, state.last_epoch)).then(|| ForkReport {
+    (state.high_watermark < state.log_end && image.may_have_replaced(id, state.last_epoch)).then(|| DoubtfulTail {
         partition: Some(key_of(id)),
-        leader_epoch: epoch.0,
+        broker: election.leader.0,
         fork_epoch: epoch.next().0,
         end: state.high_watermark.0,
         last_epoch: state.last_epoch.0,

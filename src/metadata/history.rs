@@ -16,7 +16,7 @@ use imbl::{OrdMap, OrdSet};
 use prost::Message;
 use std::collections::BTreeSet;
 
-pub use highwater_proto::metadata::{ForkReport, FormerReaders, HistoryChange, ProgressReport};
+pub use highwater_proto::metadata::{DoubtfulTail, ForkReport, FormerReaders, HistoryChange, ProgressReport};
 
 /// The most forks of one partition. Beyond that, neighbours are merged.
 const FORKS_MAX: usize = 16;
@@ -58,6 +58,8 @@ pub struct Fork {
 pub struct History {
     /// Invariant: each list has 1 to [`FORKS_MAX`] forks, whose epochs rise.
     pub(crate) forks: OrdMap<TopicPartition, Vec<Fork>>,
+    /// The logs that may win an unclean election. Bound: one for each replica, until the next leader epoch.
+    pub(crate) doubtful_tails: OrdMap<TopicPartition, Vec<DoubtfulTail>>,
     /// The seals that reversals have replaced, the newest first (`image/mirrored_records.rs`).
     pub(crate) earlier_copies: OrdMap<TopicPartition, Vec<EarlierCopy>>,
     /// The copied offsets that the source of a mirror has lost, the oldest loss first (`image/source_losses.rs`).
@@ -148,7 +150,18 @@ impl History {
         }
     }
 
+    /// Keeps a tail for its election. Of two tails of one broker for one epoch, the lower end counts.
+    pub(crate) fn add_doubtful_tail(&mut self, id: TopicPartition, mut tail: DoubtfulTail) {
+        let tails = self.doubtful_tails.entry(id).or_default();
+        tails.retain(|known| known.fork_epoch == tail.fork_epoch);
+        if let Some(at) = tails.iter().position(|known| known.broker == tail.broker) {
+            tail.end = tail.end.min(tails.remove(at).end);
+        }
+        tails.push(tail);
+    }
+
     pub(crate) fn forget(&mut self, id: TopicPartition) {
+        self.doubtful_tails.remove(&id);
         self.earlier_copies.remove(&id);
         self.former_readers.remove(&id);
         self.source_losses.remove(&id);
@@ -171,8 +184,17 @@ impl History {
         let earlier_copies = self.earlier_copies.values().flatten().cloned().collect();
         let former_readers = self.former_readers.values().cloned().collect();
         let (forks, source_losses) = (forks.collect(), self.source_losses.values().flatten().cloned().collect());
-        HistorySection { earlier_copies, former_readers, forks, lost_progress, marked_damage, source_losses }
-            .encode_to_vec()
+        let doubtful_tails = self.doubtful_tails.values().flatten().cloned().collect();
+        HistorySection {
+            doubtful_tails,
+            earlier_copies,
+            former_readers,
+            forks,
+            lost_progress,
+            marked_damage,
+            source_losses,
+        }
+        .encode_to_vec()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<History, CodecError> {
@@ -186,6 +208,11 @@ impl History {
             let id = partition_of(&fork.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("a fork names no partition".to_string()))?;
             history.add(id, Fork { epoch: LeaderEpoch(fork.epoch), offset: fork.offset.map(Offset) });
+        }
+        for tail in section.doubtful_tails {
+            let id = partition_of(&tail.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("a doubtful tail names no partition".to_string()))?;
+            history.add_doubtful_tail(id, tail);
         }
         for copy in section.earlier_copies {
             let id = partition_of(&copy.partition);

@@ -152,6 +152,9 @@ impl Change<'_> {
             self.image.note_fork(partition_id, new.leader_epoch, None);
             self.image.note_lost_progress(partition_id);
         }
+        if new.leader_epoch != old.leader_epoch {
+            self.image.settle_doubtful_tails(partition_id, &new);
+        }
         let unindexed: Vec<BrokerId> = old.replicas.iter().copied().filter(|b| !new.replicas.contains(b)).collect();
         self.image.unindex_replicas(partition_id, &unindexed);
         if new.replicas.iter().any(|b| !old.replicas.contains(b)) {

@@ -38,6 +38,9 @@ impl Image {
         });
         let history =
             grown(&before.history.forks, &self.history.forks, |_, forks| ENTRY_BYTES / 2 + size_of_val(&forks[..]))
+                + grown(&before.history.doubtful_tails, &self.history.doubtful_tails, |_, tails| {
+                    ENTRY_BYTES / 2 + 2 * size_of_val(&tails[..])
+                })
                 + grown(&before.history.earlier_copies, &self.history.earlier_copies, |_, copies| {
                     ENTRY_BYTES / 2 + 2 * size_of_val(&copies[..])
                 })

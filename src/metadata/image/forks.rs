@@ -1,6 +1,7 @@
 //! Asks the image whether a position still names the same records, and notes forks. `history.rs` has the types.
 
 use super::root::Image;
+use super::topics::Partition;
 use crate::group_partition::OFFSETS_TOPIC;
 use crate::history::{Continuity, Fork, Position};
 use crate::levels::Feature;
@@ -65,7 +66,24 @@ impl Image {
         }
     }
 
-    /// Notes the fork of a coming election, whose log is certain only below `end` and ends in `last_epoch`.
+    /// Called when a leader epoch begins. If an unclean election has chosen a log with a doubtful tail, its fork lies
+    /// below that tail. Any other tail is forgotten, so an election that has failed sets no group back.
+    pub(super) fn settle_doubtful_tails(&mut self, id: TopicPartition, new: &Partition) {
+        // A removal would copy a node of the map even if it found nothing.
+        if !self.history.doubtful_tails.contains_key(&id) {
+            return;
+        }
+        for tail in self.history.doubtful_tails.remove(&id).unwrap_or_default() {
+            let epoch = LeaderEpoch(tail.fork_epoch);
+            if epoch == new.leader_epoch
+                && (new.leader, new.unclean_epoch) == (Some(BrokerId(tail.broker)), Some(epoch))
+            {
+                self.note_doubtful_tail(id, epoch, (LeaderEpoch(tail.last_epoch), Offset(tail.end.max(0))));
+            }
+        }
+    }
+
+    /// Notes the fork of a log that is certain only below `end`, and ends in `last_epoch`.
     pub(super) fn note_doubtful_tail(&mut self, id: TopicPartition, epoch: LeaderEpoch, last: (LeaderEpoch, Offset)) {
         let (last_epoch, end) = last;
         let uploaded = self.tiers.partitions.get(&id).map_or(Offset::ZERO, |entry| entry.covered_end());

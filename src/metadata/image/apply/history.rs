@@ -13,10 +13,13 @@ impl Change<'_> {
         for report in change.forks {
             if let Some(id) = partition_of(&report.partition).filter(|id| self.is_led_in(*id, report.leader_epoch)) {
                 let end = (LeaderEpoch(report.last_epoch), Offset(report.end.max(0)));
-                match LeaderEpoch(report.fork_epoch) {
-                    epoch if epoch.0 > report.leader_epoch => self.image.note_doubtful_tail(id, epoch, end),
-                    epoch => self.image.history.close(id, epoch, end),
-                }
+                self.image.history.close(id, LeaderEpoch(report.fork_epoch), end);
+            }
+        }
+        for tail in change.doubtful_tails {
+            let epoch_before = tail.fork_epoch.saturating_sub(1);
+            if let Some(id) = partition_of(&tail.partition).filter(|id| self.is_led_in(*id, epoch_before)) {
+                self.image.history.add_doubtful_tail(id, tail);
             }
         }
         if let Some(readers) = change.former_readers
@@ -53,7 +56,7 @@ mod tests {
     use super::*;
     use crate::command::{Command, ElectionReason};
     use crate::history::Continuity::{self, OtherTopic, PartsAt, Same, Undecided};
-    use crate::history::{ForkReport, Position};
+    use crate::history::{DoubtfulTail, ForkReport, Position};
     use crate::image::layout::{decode_image, encode_image};
     use crate::levels::LEVEL_FEATURE;
     use crate::share_state::key_of;
@@ -110,16 +113,38 @@ mod tests {
         assert!(w.image.history.encode().is_empty());
     }
 
+    /// Tells that the log of `broker` is certain only below offset 30. Returns the epoch of the next election.
+    fn doubt(w: &mut World, broker: i32) -> i32 {
+        let fork_epoch = w.image.partition(World::partition_id()).unwrap().leader_epoch.0 + 1;
+        let partition = Some(key_of(World::partition_id()));
+        let doubtful_tails = vec![DoubtfulTail { partition, broker, fork_epoch, end: 30, last_epoch: 0 }];
+        w.applies(&Command::from(Kind::History(HistoryChange { doubtful_tails, ..Default::default() })));
+        assert_eq!(decode_image(&encode_image(&w.image).unwrap()).unwrap(), w.image);
+        fork_epoch
+    }
+
     #[test]
-    fn a_fork_that_is_stored_before_its_election_keeps_its_offset() {
+    fn a_doubtful_tail_lowers_the_fork_only_if_its_log_is_elected() {
+        for (doubted, expected) in [(1, PartsAt(Offset(30))), (2, Same)] {
+            let mut w = one_replica(6);
+            w.registers(1, Restart { folder: 7, ..WIPED });
+            w.unfences(1);
+            let epoch = doubt(&mut w, doubted);
+            assert_eq!(ask(&w, 0, 40), Same);
+            assert_eq!(w.elects(1, ElectionReason::Unclean), Ok(()));
+            report(&mut w, epoch, epoch, (0, 50));
+            assert_eq!([ask(&w, 0, 40), ask(&w, epoch, 40)], [expected, Same]);
+        }
+    }
+
+    #[test]
+    fn a_doubtful_tail_sets_no_group_back_if_a_whole_replica_returns() {
         let mut w = one_replica(6);
-        w.registers(1, Restart { folder: 7, ..WIPED });
+        w.fences(&[1]);
+        doubt(&mut w, 2);
         w.unfences(1);
-        let leaderless = w.image.partition(World::partition_id()).unwrap().leader_epoch.0;
-        report(&mut w, leaderless, leaderless + 1, (0, 30));
-        assert_eq!(w.elects(1, ElectionReason::Unclean), Ok(()));
-        report(&mut w, leaderless + 1, leaderless + 1, (0, 50));
-        assert_eq!([ask(&w, 0, 40), ask(&w, leaderless + 1, 40)], [PartsAt(Offset(30)), Same]);
+        assert_eq!(ask(&w, 0, 40), Same);
+        assert!(w.image.history.encode().is_empty());
     }
 
     #[test]
