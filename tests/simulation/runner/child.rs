@@ -18,6 +18,8 @@ use tokio::process::Command;
 
 /// The first argument of a child. The seed, the verbosity and the filter of the log follow.
 const CHILD: &str = "--child";
+/// The invariant of a run that does not end.
+pub const HANG: &str = "hang";
 /// The real time after which a run counts as hanging, for each minute of faults.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 
@@ -70,13 +72,14 @@ pub async fn run(plan: &Plan, printing: &Printing, is_captured: bool) -> anyhow:
     } else {
         Duration::MAX
     };
-    let Ok(output) = tokio::time::timeout(time_max, child.wait_with_output()).await else {
-        return Ok((
-            failed("hang", format!("the run did not end within {time_max:?}; --story shows where it stands")),
-            Vec::new(),
-        ));
+    let pid = child.id().context("the run has just begun")?;
+    let output = tokio::select! {
+        output = child.wait_with_output() => output?,
+        () = use_up(pid, time_max) => {
+            let evidence = format!("the run did not end within {time_max:?}; --story shows where it stands");
+            return Ok((failed(HANG, evidence), Vec::new()));
+        }
     };
-    let output = output?;
     ensure!(
         output.status.signal() != Some(libc::SIGKILL),
         "seed {} was killed from outside; is memory short?",
@@ -85,6 +88,18 @@ pub async fn run(plan: &Plan, printing: &Printing, is_captured: bool) -> anyhow:
     let errors = String::from_utf8_lossy(&output.stderr);
     let report = serde_json::from_str(errors.lines().last().unwrap_or_default());
     Ok((report.unwrap_or_else(|_| failed("crash", format!("{}: {errors}", output.status))), output.stdout))
+}
+
+/// Returns when the process has had `time`. Its waits for a processor do not count, so a busy machine fails no run.
+async fn use_up(pid: u32, time: Duration) {
+    let waits = || {
+        let statistics = std::fs::read_to_string(format!("/proc/{pid}/schedstat")).ok()?;
+        Some(Duration::from_nanos(statistics.split_whitespace().nth(1)?.parse().ok()?))
+    };
+    let began = tokio::time::Instant::now();
+    while began.elapsed().saturating_sub(waits().unwrap_or_default()) < time {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// If this process is a child, plays the plan on its standard input, and ends.

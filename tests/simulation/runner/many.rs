@@ -31,8 +31,12 @@ async fn twice(plan: &Plan) -> anyhow::Result<Report> {
     let printing = Printing { events: true, ..Printing::default() };
     let ((report, first), (again, second)) =
         (child::run(plan, &printing, true).await?, child::run(plan, &printing, true).await?);
-    if report.hash == again.hash && first == second {
+    let hangs = |report: &Report| report.failure.as_ref().is_some_and(|failure| failure.invariant == child::HANG);
+    if hangs(&report) || (report.hash == again.hash && first == second) {
         return Ok(report);
+    }
+    if hangs(&again) {
+        return Ok(again);
     }
     let (first, second) = (String::from_utf8_lossy(&first), String::from_utf8_lossy(&second));
     let (one, other) =
