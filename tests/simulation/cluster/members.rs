@@ -1,6 +1,7 @@
 //! The nodes of one cluster, and the rule that says which of them a fault may take data from.
 
 use super::node::{Hold, Node, Port};
+use crate::machine::host::Host;
 use crate::machine::{self, trace};
 use crate::plan::shape::{Roles, Shape};
 use highwater_proto::admin::{DescribeClusterResponse, Liveness};
@@ -18,7 +19,7 @@ pub struct Cluster {
     pub name: String,
     pub shape: Shape,
     nodes: RefCell<Vec<Rc<Node>>>,
-    retired: RefCell<Vec<Hold>>,
+    retired: RefCell<Vec<(Host, Hold)>>,
     next_id: Cell<i32>,
     /// The cluster ports of the voters, as the config of a new node has them.
     controllers: RefCell<Vec<String>>,
@@ -67,8 +68,13 @@ impl Cluster {
 
     /// Takes a node out of the cluster for good. Its process is not started again once it has ended.
     pub fn retire(&self, node: &Rc<Node>) {
-        self.retired.borrow_mut().push(node.hold_down());
+        self.retired.borrow_mut().push((node.host, node.hold_down()));
         self.nodes.borrow_mut().retain(|other| other.id != node.id);
+    }
+
+    /// Whether the host is or was a node of this cluster.
+    pub fn has_had(&self, host: Host) -> bool {
+        self.nodes.borrow().iter().any(|node| node.host == host) || self.retired.borrow().iter().any(|it| it.0 == host)
     }
 
     /// Follows a change of the voters. `certain` are sure to vote, and `possible` may, now or by a command under way.

@@ -68,10 +68,9 @@ pub async fn depose<T>(site: &Site, absence: Absence, taking: impl Future<Output
 
 impl Silence<'_> {
     pub fn check(&self) {
-        let nodes = self.site.cluster.nodes();
         bucket::of(&self.site.url, |bucket| {
             let mut late = bucket.changes.iter().filter(|change| change.request.sent_at >= self.since);
-            if let Some(change) = late.find(|change| nodes.iter().any(|node| node.host == change.request.host)) {
+            if let Some(change) = late.find(|change| self.site.cluster.has_had(change.request.host)) {
                 let (host, at) = (change.request.host, change.request.sent_at);
                 fail("two owners", format_args!("{host} is deposed, and has changed {} at {at:?}", change.name));
             }
@@ -90,7 +89,7 @@ fn local_starts(site: &Site) -> Vec<Option<i64>> {
 
 /// Checks that the checkpoints have come from the two clusters in so many turns.
 pub fn check_owners(first: &Site, turns: usize) {
-    let is_first = |host| first.cluster.nodes().iter().any(|node| node.host == host);
+    let is_first = |host| first.cluster.has_had(host);
     let mut writers = BTreeMap::new();
     bucket::of(&first.url, |bucket| {
         for change in bucket.changes.iter().filter(|change| matches!(change.effect, Effect::Written(_))) {
