@@ -34,6 +34,10 @@ pub enum Port {
     Schemas = 8081,
 }
 
+impl Port {
+    pub const ALL: [Port; 5] = [Port::Kafka, Port::Cluster, Port::Admin, Port::Replica, Port::Schemas];
+}
+
 pub struct Node {
     pub id: i32,
     pub roles: Roles,

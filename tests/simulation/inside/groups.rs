@@ -3,8 +3,10 @@
 use super::batch::{Batch, Record};
 use super::exchange::{Exchange, demand};
 use super::model::{Partition, Partitions};
+use crate::report;
 use bytes::Buf;
 use highwater_metadata::group_change::{GroupMember, TopicPartitions};
+use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
 use highwater_wire::streams::heartbeat::StreamsGroupHeartbeatRequest;
 use kafka_protocol::messages::*;
@@ -117,13 +119,14 @@ impl Groups {
                 served.extend(rows.map(|row| (&group.group_id, &topic.name, row)));
             }
             for (group, topic, (number, offset)) in served.into_iter().filter(|(_, topic, _)| !topic.is_empty()) {
-                // A coordinator moves an offset back to a fork without a record.
-                let has_forked = || partitions.values().any(Partition::has_forked);
-                demand(
-                    offset < 0 || self.has_offset(group, topic, number, offset) || has_forked(),
-                    &request,
-                    &response,
-                );
+                if offset >= 0 && !self.has_offset(group, topic, number, offset) {
+                    // A coordinator moves an offset back to a fork, or to the log start, without a record.
+                    let is_concerned = |it: &&Partition| {
+                        it.topic == OFFSETS_TOPIC || (it.topic == topic.as_str() && it.number == number)
+                    };
+                    demand(partitions.values().filter(is_concerned).any(Partition::has_forked), &request, &response);
+                    report::excuse("a fork has moved a group's offset");
+                }
             }
         });
     }

@@ -4,7 +4,7 @@ use super::log_start;
 use super::model::{Leadership, Partition};
 use crate::machine::{self, seam};
 use crate::report;
-use highwater_ids::Offset;
+use highwater_ids::{BrokerId, Offset};
 use highwater_log::partition::log::PartitionLog;
 use highwater_replica::view::{FollowerView, LeaderView, ReplicaView};
 use std::time::Duration;
@@ -49,9 +49,19 @@ pub(super) fn check(
     if has_high_watermark_risen && leader.isr.len() < leader.min_isr {
         partition.fail("committed too early", format_args!("{me} commits {high} with the ISR {:?}", leader.isr));
     }
+    check_maximal_isr(partition, view, leader);
     let follower_ends = leader.followers.iter().filter_map(|it| Some((it.broker, it.end?))).collect();
     partition.replica(me).leadership =
         Some(Leadership { additions: leader.additions.clone(), follower_ends, ..before });
+}
+
+/// Checks that the leader waits for each member of the committed ISR, although its own image may be older.
+fn check_maximal_isr(partition: &Partition, view: &ReplicaView, leader: &LeaderView) {
+    let newest = partition.state(view.image.lineage()).filter(|it| it.leader_epoch == view.leader_epoch);
+    let is_left_out = |broker: &&BrokerId| !leader.isr.contains(broker) && !leader.additions.contains(broker);
+    if let Some(broker) = newest.and_then(|state| state.isr.iter().find(is_left_out)) {
+        partition.fail("committed too early", format_args!("{} does not wait for {broker} of {newest:?}", view.broker));
+    }
 }
 
 /// Checks a replica that has just begun to lead.

@@ -2,6 +2,7 @@
 
 use super::model::Partition;
 use crate::machine::{bucket, seam};
+use crate::report;
 use highwater_ids::Offset;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::levels::Feature;
@@ -25,9 +26,13 @@ pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &R
     let age_ms = last.map_or(i64::MAX, |last| clock::wall_ms().saturating_sub(last.header.max_timestamp_ms));
     let is_old = config.retention_ms >= 0 && age_ms > config.retention_ms;
     let is_far = u64::try_from(config.retention_bytes).is_ok_and(|bytes| log.size_bytes() >= bytes);
-    if view.is_tiered || !(may_be_purged || (config.delete && (is_old || is_far))) {
+    let has_expired = config.delete && (is_old || is_far);
+    if view.is_tiered || !(may_be_purged || has_expired) {
         let (own, end) = (replica.describe(), partition.deletable_end);
         partition.fail("deleted too early", format_args!("{own}; only the records below {end} are purged or uploaded"));
+    }
+    if !has_expired {
+        report::excuse("a log start has risen without a stored purge");
     }
     partition.deletable_end = start;
 }

@@ -6,6 +6,7 @@ use super::exchange::{Exchange, demand};
 use super::model::Partitions;
 use super::transitions::first_broken;
 use crate::machine::seam;
+use crate::report;
 use highwater_group::share::records::{decode_key, decode_value};
 use highwater_group::share::states::PartitionState;
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -47,13 +48,13 @@ impl Queues {
             let old = queue.state.take();
             let base = old.as_ref().filter(|_| key.slot.is_some());
             let Some(Ok(new)) = record.value.as_deref().map(|value| decode_value(value, base)) else { continue };
-            let has_forked = [id, key.partition].iter().any(|id| partitions.get(id).is_none_or(|it| it.has_forked()));
-            if let Some(rule) = old.as_ref().filter(|_| !has_forked).and_then(|old| broken_rule(old, &new)) {
-                partitions[&key.partition].fail("wrong share state", format_args!("{rule}\n  {old:?}\n  {new:?}"));
-            }
-            if new.sequence > 0 && batch.written_at < queue.lease_end && !has_forked {
-                let evidence = format!("the former leader's lease lasts until {:?}\n  {new:?}", queue.lease_end);
-                partitions[&key.partition].fail("wrong share state", evidence);
+            let is_in_lease = new.sequence > 0 && batch.written_at < queue.lease_end;
+            let broken = old.as_ref().and_then(|old| broken_rule(old, &new));
+            if let Some(rule) = broken.or(is_in_lease.then_some("no state is written during a former leader's lease")) {
+                if ![id, key.partition].iter().any(|id| partitions.get(id).is_none_or(|it| it.has_forked())) {
+                    partitions[&key.partition].fail("wrong share state", format_args!("{rule}\n  {old:?}\n  {new:?}"));
+                }
+                report::excuse("a fork has set a share state back");
             }
             let was_led = |old: &PartitionState| old.start >= Offset::ZERO && old.leader_epoch >= LeaderEpoch(0);
             if old.is_some_and(|old| was_led(&old) && old.leader_epoch < new.leader_epoch) {

@@ -3,6 +3,7 @@
 use super::batch::{Batch, records_of};
 use super::exchange::Exchange;
 use super::model::{Partition, Partitions};
+use crate::report;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_records::batch;
 use highwater_records::control::Outcome;
@@ -103,8 +104,11 @@ fn check_records(
             let is_listed =
                 listed.range((header.producer_id.0, first.0)..=(header.producer_id.0, base.0)).next().is_some();
             let told = if is_listed { Outcome::Abort } else { Outcome::Commit };
-            if batch.outcome.get() != Some(told) && batch.is_rooted && !partition.has_forked() {
-                return Err(format!("{batch} is shown as {told:?}, and its outcome is {:?}", batch.outcome.get()));
+            if batch.outcome.get() != Some(told) && batch.is_rooted {
+                if !partition.has_forked() {
+                    return Err(format!("{batch} is shown as {told:?}, and its outcome is {:?}", batch.outcome.get()));
+                }
+                report::excuse("a transaction has lost records in a fork");
             }
         }
     }

@@ -13,7 +13,6 @@ use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_metadata::streams_group::Task;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 pub(super) fn check(before: &Image, command: Option<&Command>, after: &Image) {
     // A link or a restore moves the producer ids to another range.
@@ -32,7 +31,7 @@ fn broken_by_groups(before: &Image, command: &Command, after: &Image) -> Option<
     let Command::ChangeGroups { changes } = command else { return None };
     changes.iter().find_map(|change| {
         let (old, new) = (before.groups.groups.get(&change.group), after.groups.groups.get(&change.group));
-        if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) {
+        if old == new {
             return None;
         }
         seam::reach("group changed");
@@ -111,14 +110,17 @@ fn broken_by_tiers(before: &Image, command: &Command, after: &Image) -> Option<&
 /// Checks that the bucket has only committed records and decided transactions (tiered-storage.md, rule 3).
 pub(super) fn check_upload(partition: &Partition, entry: &TieredPartition) {
     let end = entry.end();
-    if end <= partition.deletable_end.max(partition.foreign_end) || partition.has_forked() {
+    if end <= partition.deletable_end.max(partition.foreign_end) {
         return;
     }
-    let committed = partition.eras.values().next().map(|era| era.committed);
+    let committed = partition.eras.values().next_back().map(|era| era.committed);
     let stable =
         committed.map(|last| last.open_transactions().filter(|it| *it >= entry.start).fold(last.end(), Offset::min));
     if stable < Some(end) {
-        partition.fail("uploaded too early", format_args!("the bucket ends at {end}, and {stable:?} is stable"));
+        if !partition.has_forked() {
+            partition.fail("uploaded too early", format_args!("the bucket ends at {end}, and {stable:?} is stable"));
+        }
+        report::excuse("an upload has records from before a fork");
     }
 }
 

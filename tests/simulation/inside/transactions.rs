@@ -99,8 +99,12 @@ impl Coordinators {
         });
         exchange.if_of(|request: EndTxnRequest, response| {
             let epochs = request.producer_epoch..=request.producer_epoch.saturating_add(1);
-            let is_decided = self.has_had(request.producer_id.0, epochs, State::PrepareCommit);
-            demand(response.error_code != 0 || !request.committed || is_decided, &request, &response);
+            let has_had = |state| self.has_had(request.producer_id.0, epochs.clone(), state);
+            let is_decided = match request.committed {
+                true => has_had(State::PrepareCommit),
+                false => has_had(State::PrepareAbort) || has_had(State::CompleteAbort),
+            };
+            demand(response.error_code != 0 || is_decided, &request, &response);
         });
     }
 

@@ -61,7 +61,20 @@ impl Transition<'_> {
             (leader.is_none() || isr.iter().all(|it| self.after.is_alive(*it)), "a led ISR has no fenced broker"),
             (leader.is_some() || !eligible().any(|it| self.after.is_active(*it)), "an eligible live replica leads"),
             (self.loser().is_none_or(|it| !is_eligible(self.new, it)), "a replica that lost data is not eligible"),
+            (!self.has_new_fork() || self.may_have_lost_records(), "only a loss of records sets groups back"),
         ])
+    }
+
+    fn has_new_fork(&self) -> bool {
+        let newest = |image: &Image| image.forks(self.id).last().map(|fork| fork.epoch);
+        self.before.partition(self.id).is_some() && newest(self.after) > newest(self.before)
+    }
+
+    /// A failover may come before a link has copied all records, and tiering may end without its bucket.
+    fn may_have_lost_records(&self) -> bool {
+        self.new.unclean_epoch != self.old.unclean_epoch
+            || self.before.mirrors.partition(self.id).is_some()
+            || self.before.tiers.partitions.get(&self.id) != self.after.tiers.partitions.get(&self.id)
     }
 
     fn broken_change(&self, is_unclean_asked_for: bool) -> Option<&'static str> {

@@ -1,6 +1,7 @@
 //! One planned fault.
 
 use crate::branches;
+use crate::cluster::node::Port;
 use anyhow::ensure;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -138,6 +139,8 @@ impl Fault {
             self.port.is_none() || (kind.is_of_link() && kind != Kind::Reset),
             "only a cut, a delay or a stall has a `port`"
         );
+        let is_open = |port: &u16| Port::ALL.iter().any(|open| *open as u16 == *port);
+        ensure!(self.port.iter().all(is_open), "`port` is one of {:?}", Port::ALL.map(|port| port as u16));
         let is_known = |name: &String| name == ANY_BRANCH || branches::names().any(|known| known == name);
         ensure!(self.when.iter().all(is_known), "`when` is \"any\" or a name in branches.rs");
         let needs_branch = self.after_ms.is_some() || self.on.iter().chain(&self.to).any(|it| *it == Target::Involved);
