@@ -59,7 +59,8 @@ impl Operator {
         let request = VerifyMirrorMetadataRequest { name: self.link.clone(), topics: Vec::new(), wait_ms };
         let metadata = MirrorsClient::new(self.mirror.channel()).verify_metadata(request).await;
         let metadata = metadata.map_err(|status| Verdict::Other(status.message().into()))?.into_inner();
-        if let Some(remark) = metadata.differences.iter().chain(&metadata.unchecked).next() {
+        let differences = metadata.differences.iter().filter(|remark| !self.excuse_unseen_revocation(&remark.text));
+        if let Some(remark) = differences.chain(&metadata.unchecked).next() {
             return Err(Verdict::Other(format!("{}: {}", remark.subject, remark.text)));
         }
         let mut ends = Vec::new();
@@ -71,6 +72,17 @@ impl Operator {
             });
         }
         Ok(ends)
+    }
+
+    /// The second cluster has no authorizer, so it lists no ACLs as a source. Its link then has no receipts, and a
+    /// reversal cannot remove what the workload `acls` has revoked meanwhile.
+    fn excuse_unseen_revocation(&self, difference: &str) -> bool {
+        let is_excused =
+            Rc::ptr_eq(&self.source.cluster, &self.run.cluster) && difference.ends_with("may have revoked it");
+        if is_excused {
+            report::excuse("revocation that no link saw");
+        }
+        is_excused
     }
 
     /// Compares one partition up to the end that the source had at the beginning. Returns the mirror's end.
