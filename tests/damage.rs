@@ -155,6 +155,8 @@ fn with_bad_sector(name: &str, nodes: u16, page_of: fn(u64) -> u64) -> (PowerCut
     load.finish();
     // After a restart no node has the records in memory.
     (1..=nodes).for_each(|node| powered.stop(node));
+    // Some responses of the repair then end inside the bad page.
+    powered.environment.push(("HIGHWATER_KAFKA_REPLICA_FETCH_MAX_BYTES", "1024"));
     powered.start_all(Under::Shim);
     powered.wait_in_sync("t");
     let leader = wait_for("a leader", DEADLINE, || u16::try_from(powered.partitions("t")?.first()?.0).ok());

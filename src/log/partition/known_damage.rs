@@ -14,6 +14,7 @@ use crate::error::ReadError;
 use highwater_ids::*;
 use highwater_platform::disk::{self, File};
 use highwater_records::validate::ValidBatches;
+use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 
@@ -83,7 +84,12 @@ impl PartitionLog {
         };
         if !plan.bytes.is_empty() {
             let file = plan.segment.log.get().map_err(|error| self.offline_unless_open_failure(error))?;
-            self.write_patch(&file, &batches.bytes[plan.bytes], plan.position)?;
+            let mut patch = Cow::Borrowed(&batches.bytes[plan.bytes]);
+            if plan.filler_bytes > 0 {
+                // A recovery might take zeros for the end of the log.
+                patch.to_mut().extend(std::iter::repeat_n(0xff, plan.filler_bytes));
+            }
+            self.write_patch(&file, &patch, plan.position)?;
         }
         if !plan.is_over {
             self.integrity.note_repaired_below(plan.next);

@@ -17,8 +17,8 @@ use crate::segment::Segment;
 use crate::segment::batch_check::{FileWindow, check_for_repair};
 use crate::segment::walk::Walk;
 use highwater_ids::*;
-use highwater_platform::disk::File;
 use highwater_platform::disk::direct::BLOCK_BYTES;
+use highwater_platform::disk::{self, File};
 use highwater_records::batch::{BatchHeader, HEADER_BYTES};
 use highwater_records::validate::ValidBatches;
 use std::ops::Range;
@@ -46,6 +46,8 @@ pub(super) struct Plan {
     pub segment: Arc<Segment>,
     pub position: u64,
     pub bytes: Range<usize>,
+    /// Bytes of filler behind them, which complete a block that the disk cannot read. The next patch replaces them.
+    pub filler_bytes: usize,
     pub next: Offset,
     /// The batch that follows is good as it is.
     pub is_over: bool,
@@ -164,10 +166,16 @@ impl PatchPlanner<'_> {
             is_over = may_end_early && next < damage.to && self.is_good(&mut own, end, next)?;
         }
         let end = position + bytes.len() as u64;
-        if !bytes.is_empty() && !end.is_multiple_of(BLOCK_BYTES as u64) {
+        let (block_end, mut filler_bytes) = (end.next_multiple_of(BLOCK_BYTES as u64), 0);
+        if !bytes.is_empty() && end < block_end {
             // The kernel must read the rest of a block that is written in part. If it cannot, the write would take the
-            // folder offline. An error here has the log cut instead.
-            file.read_vec_at(1, end - 1)?;
+            // folder offline. So the block is written whole if its rest is damage too, and else the log is cut.
+            match file.read_vec_at(1, end - 1) {
+                Err(error) if disk::is_unreadable(&error) && next < damage.to && block_end <= segment.size() => {
+                    filler_bytes = (block_end - end) as usize;
+                }
+                read => drop(read?),
+            }
         }
         if next == damage.to {
             if !self.goes_on(index, end, next)? {
@@ -175,7 +183,7 @@ impl PatchPlanner<'_> {
             }
             is_over = true;
         }
-        Ok(Plan { segment, position, bytes, next, is_over })
+        Ok(Plan { segment, position, bytes, filler_bytes, next, is_over })
     }
 
     /// Returns the segment and the position in it where the damaged batch begins, which is where the one before it
