@@ -27,6 +27,14 @@ pub fn continues(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
     if theirs.base_offset >= ours.end_offset() {
         return true;
     }
+    // A mirror has filled a gap, and the other log is less compacted there.
+    let fills = |empty: &BatchHeader, other: &BatchHeader| {
+        let covers = empty.base_offset <= other.base_offset && other.end_offset() <= empty.end_offset();
+        empty.is_empty() && !empty.has_producer() && covers
+    };
+    if fills(ours, theirs) || fills(theirs, ours) {
+        return true;
+    }
     // Compaction keeps these fields of a batch whose records it removes, or whose tombstones it marks.
     let identity = |header: &BatchHeader| {
         (header.base_offset, header.last_offset_delta, header.producer_id, header.producer_epoch, header.base_sequence)
@@ -42,12 +50,15 @@ pub fn lacks_records(batches: &[BatchAt], mut end: Offset) -> bool {
     })
 }
 
-/// Copies `batches` out of `bytes` for a log that ends at `end`, and gives them our leader epoch. The epoch lies outside
-/// the CRC, so no other byte changes.
+/// Copies `batches` out of `bytes` for a log that ends at `end` in `last_epoch`, and gives them our leader epoch. The
+/// epoch lies outside the CRC, so no other byte changes.
+///
+/// An empty batch fills a gap at the start of our epoch. The gap would otherwise count as a part of the epoch before,
+/// and a follower would keep its own records there.
 pub fn stamped(
     bytes: &[u8],
     batches: &[BatchAt],
-    mut end: Offset,
+    (mut end, last_epoch): (Offset, LeaderEpoch),
     epoch: LeaderEpoch,
 ) -> Result<ValidBatches, RecordError> {
     let mut copy = Vec::with_capacity(batches.iter().map(|batch| batch.size).sum());
@@ -64,8 +75,13 @@ pub fn stamped(
         if base < end || base - first > GAP_MAX || i64::from(batch.header.last_offset_delta) >= SPAN_MAX {
             return Err(RecordError::Malformed(format!("the batch at offset {base} cannot follow offset {end}")));
         }
+        if end == first && base > end && last_epoch != epoch {
+            let filler = empty_batch(end, (base - end).min(SPAN_MAX) as i32, batch.header.max_timestamp_ms);
+            add(filler, &filler.encode());
+            end = filler.end_offset();
+        }
         while base - end >= SPAN_MAX {
-            let bridge = empty_batch(end + (SPAN_MAX - 1), batch.header.max_timestamp_ms);
+            let bridge = empty_batch(end + (SPAN_MAX - 1), 1, batch.header.max_timestamp_ms);
             add(bridge, &bridge.encode());
             end = bridge.end_offset();
         }
@@ -75,7 +91,7 @@ pub fn stamped(
     Ok(ValidBatches { bytes: copy.into(), batches: placed })
 }
 
-fn empty_batch(offset: Offset, timestamp_ms: i64) -> BatchHeader {
+fn empty_batch(offset: Offset, span: i32, timestamp_ms: i64) -> BatchHeader {
     let header = BatchHeader {
         base_offset: offset,
         batch_length: (HEADER_BYTES - LENGTH_OVERHEAD) as i32,
@@ -83,7 +99,7 @@ fn empty_batch(offset: Offset, timestamp_ms: i64) -> BatchHeader {
         magic: 2,
         crc: 0,
         attributes: 0,
-        last_offset_delta: 0,
+        last_offset_delta: span - 1,
         base_timestamp_ms: -1,
         max_timestamp_ms: timestamp_ms,
         producer_id: ProducerId::NONE,
@@ -113,9 +129,12 @@ mod tests {
         let header = |base, values: &[&str]| BatchHeader::parse(&batch(base, values)).unwrap();
         let ours = header(10, &["a", "b"]);
         let thinned = BatchHeader { record_count: 1, crc: 7, ..ours };
-        for same in [ours, thinned, header(12, &["c"])] {
+        let filler = empty_batch(Offset(8), 4, 1);
+        for same in [ours, thinned, header(12, &["c"]), filler] {
             assert!(continues(&ours, &same), "{same:?}");
         }
+        assert!(continues(&filler, &header(8, &["y"])));
+        assert!(!continues(&filler, &header(11, &["y", "z"])));
         let of_other_producer = BatchHeader { producer_id: ProducerId(4), ..thinned };
         for other in [header(10, &["a", "x"]), header(10, &["a"]), header(9, &["z", "a", "b"]), of_other_producer] {
             assert!(!continues(&ours, &other), "{other:?}");
@@ -132,7 +151,10 @@ mod tests {
             }
             let theirs = whole_batches(bytes.into()).unwrap().unwrap();
             prop_assert_eq!(lacks_records(&theirs.batches, Offset::ZERO), gaps.iter().any(|gap| *gap > 0));
-            let ours = stamped(&theirs.bytes, &theirs.batches, Offset::ZERO, LeaderEpoch(100_003)).unwrap();
+            let stamp = |last| stamped(&theirs.bytes, &theirs.batches, (Offset::ZERO, LeaderEpoch(last)), LeaderEpoch(100_003)).unwrap();
+            let (ours, in_same_epoch) = (stamp(100_002), stamp(100_003));
+            prop_assert_eq!(ours.batches[0].header.base_offset, Offset::ZERO, "an epoch begins at the log's end");
+            prop_assert_eq!(in_same_epoch.batches[0].header.is_empty(), gaps[0] >= SPAN_MAX);
             let checked = ValidBatches::from_leader(ours.bytes.clone()).unwrap();
             prop_assert!(checked.headers().eq(ours.headers()));
             let expected = theirs.headers().map(|header| BatchHeader { leader_epoch: LeaderEpoch(100_003), ..*header });

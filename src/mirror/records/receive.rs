@@ -269,7 +269,7 @@ impl Receiver<'_> {
         {
             self.copy.keys.lock().doubt(last.header.end_offset(), clock::now());
         }
-        let ours = batches::stamped(&theirs.bytes, fresh, before, self.copy.epoch);
+        let ours = batches::stamped(&theirs.bytes, fresh, (before, self.status.last_epoch), self.copy.epoch);
         let ours = ours.map_err(|error| SourceError::malformed(error).to_string())?;
         self.partition.append_mirrored(&ours, self.copy.epoch, source_end).map_err(|error| {
             // Some of the batches may be in the log.
@@ -317,6 +317,7 @@ impl Receiver<'_> {
         }
         self.partition.skip_mirrored(self.copy.epoch, start).map_err(local)?;
         (self.status.log_start, self.status.log_end, self.cursor.last_source_epoch) = (start, start, None);
+        self.status.last_epoch = LeaderEpoch::NONE;
         self.copy.meter.lock().note_copied_end(start);
         Ok((start < wanted).then_some(Step::Locate(ERROR_PAUSE)))
     }
