@@ -60,6 +60,8 @@ pub struct PartitionLog {
     pub(super) discarded: DiscardedFiles,
     /// The state of no producer rests on a batch below this offset.
     pub(super) producers_start: Offset,
+    /// The log's end when `producers_start` was found.
+    pub(super) producers_start_as_of: Offset,
     /// The memory of the replica, but for its producers and records.
     pub(super) memory: Lease,
 
@@ -125,6 +127,7 @@ impl PartitionLog {
             recovery_point: RecoveryPointState::new(opened.recovery_point),
             discarded: DiscardedFiles::new(folder.clone()),
             producers_start: opened.producers.first_offset().unwrap_or(opened.log_end),
+            producers_start_as_of: opened.log_end,
             memory: pool(Share::Logs).charge(0),
             published: Arc::new(Published::new(segments.view(&opened.epochs), opened.log_end, recent)),
             compaction: Arc::new(CompactionFile::new(folder.clone(), opened.compaction)),

@@ -28,8 +28,11 @@ impl PartitionLog {
     }
 
     /// Returns the offset below which a follower need not remember the producers of the batches that it copies.
-    pub fn producers_start(&self) -> Offset {
-        self.producers_start
+    ///
+    /// It is zero until the batches that replace the older ones are committed. A follower joins the ISR at the high
+    /// watermark, and may lead without them.
+    pub fn producers_start(&self, high_watermark: Offset) -> Offset {
+        if high_watermark >= self.producers_start_as_of { self.producers_start } else { Offset::ZERO }
     }
 
     /// Forgets dead producers after a follower has copied old batches from the offset `from` on. `leaders_start` is the
@@ -52,6 +55,7 @@ impl PartitionLog {
 
     pub(super) fn find_producers_start(&mut self) {
         self.producers_start = self.producers.first_offset().unwrap_or(self.log_end());
+        self.producers_start_as_of = self.log_end();
     }
 
     /// Frees memory and files that the log no longer needs. Truncations and uploads do not usually reach below

@@ -114,7 +114,8 @@ fn neither_a_cut_nor_a_crash_revives_expired_producers() {
     append(&mut log, 3, 0);
     log.truncate_to(Offset(22)).unwrap();
     let living = |log: &PartitionLog| Vec::from_iter(log.producers.iter().map(|(id, it)| (id.0, it.seen_ms)));
-    assert_eq!((living(&log), log.producers_start()), (vec![(20, 0), (21, 0)], Offset(20)));
+    assert_eq!((living(&log), log.producers_start(log.log_end())), (vec![(20, 0), (21, 0)], Offset(20)));
+    assert_eq!(log.producers_start(Offset(21)), Offset::ZERO, "the state rests on an uncommitted batch");
     assert!(log.recovery_backlog(clock::now()).revives_producers);
     store_recovery_point(&mut log);
     assert!(!log.recovery_backlog(clock::now()).revives_producers);

@@ -163,7 +163,7 @@ fn belongs_to_bucket(state: &PartitionState, offset: Offset, follower: &Follower
 
 /// Returns the facts about compaction and producers for a follower that fetches from `offset`.
 fn compaction_news(state: &PartitionState, log: &PartitionLog, offset: Offset) -> LeaderCompaction {
-    let producers_start = log.producers_start().min(state.watermarks.high());
+    let producers_start = log.producers_start(state.watermarks.high());
     let own = log.compaction();
     LeaderCompaction {
         producers_start: if offset < producers_start { producers_start } else { Offset::ZERO },
