@@ -14,6 +14,7 @@ use super::lost_ends::{self, LostEnd};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
+use super::shared_barrier::SharedBarrier;
 use super::voters::{VoterChanges, warn_of_remaining_vote};
 use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, tiers, topics, unclean};
 use futures::future::join_all;
@@ -23,6 +24,7 @@ use highwater_metadata::command::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError, TopicIntent, TopicOutcome};
 use highwater_metadata::quorum::Quorum;
+use highwater_metadata::quorum::error::ProposeError;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
 use highwater_proto::metadata::{ForkReport, HistoryChange, LeadersChange, SchemasChange, change};
@@ -55,6 +57,7 @@ pub struct Controller {
     loads: Mutex<Option<CountedLoads>>,
     voter_changes: VoterChanges,
     capacity: Capacity,
+    shared_barrier: SharedBarrier,
     /// Written while the level changes, and read while a node is admitted.
     pub(super) level_change: tokio::sync::RwLock<()>,
     pub balancer: Balancer,
@@ -73,6 +76,7 @@ impl Controller {
             loads: Mutex::new(None),
             voter_changes: VoterChanges::default(),
             capacity: Capacity::default(),
+            shared_barrier: SharedBarrier::default(),
             level_change: Default::default(),
             balancer,
             fitness,
@@ -236,7 +240,11 @@ impl Controller {
                 let (index, answer) = self.propose(Command::from(change::Kind::Leaders(change))).await?;
                 Ok((index, one_result(answer)))
             }
-            Intent::Barrier => self.barrier().await.map(|index| (index, IntentAnswer::Barrier(index))),
+            Intent::Barrier => {
+                let passed = tokio::time::timeout(PROPOSE_TIMEOUT, self.shared_barrier.pass(self.barrier())).await;
+                let index = passed.map_err(|_| ProposeError::Unknown(PROPOSE_TIMEOUT))??;
+                Ok((index, IntentAnswer::Barrier(index)))
+            }
             Intent::Upgrade(request) => self.upgrade(request).await.map(|index| (index, IntentAnswer::Barrier(index))),
             Intent::Balance(request) => {
                 let report = self.balancer.answer(request).await?;

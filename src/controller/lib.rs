@@ -70,6 +70,7 @@ pub mod releases;
 pub mod replica_count;
 pub mod replica_states;
 mod schedules;
+mod shared_barrier;
 mod tiers;
 pub mod topics;
 mod unclean;

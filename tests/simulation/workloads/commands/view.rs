@@ -18,6 +18,7 @@ use std::time::Duration;
 use tonic::Code;
 use tonic::client::Grpc;
 
+/// The first attempts wait this long. Later ones wait longer, because the controller's disk may be slow.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(700);
 /// A node waits one second for the offsets of a silent leader.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -34,10 +35,13 @@ pub struct View {
 impl View {
     /// Waits until the cluster has a controller. With `only`, the view has just that topic, and its leaders' offsets.
     pub async fn take(cluster: &Cluster, chance: &mut Random, only: Option<&str>) -> View {
+        let mut attempts = 0;
         loop {
+            let commit_timeout = COMMIT_TIMEOUT * (1 + attempts / 10);
+            attempts += 1;
             let ready = Vec::from_iter(cluster.nodes().into_iter().filter(|node| node.is_ready()));
             if let Some(node) = chance.some(&ready, 1).pop()
-                && let Some(view) = View::of_node(&node, only).await
+                && let Some(view) = View::of_node(&node, only, commit_timeout).await
             {
                 return view;
             }
@@ -45,13 +49,14 @@ impl View {
         }
     }
 
-    async fn of_node(node: &Node, only: Option<&str>) -> Option<View> {
-        let (began_at, process, grpc) = (machine::now(), node.process(), &mut Grpc::new(node.admin(2 * READ_TIMEOUT)));
+    async fn of_node(node: &Node, only: Option<&str>, commit_timeout: Duration) -> Option<View> {
+        let grpc = &mut Grpc::new(node.admin(commit_timeout.max(2 * READ_TIMEOUT)));
+        let (began_at, process) = (machine::now(), node.process());
         // This command goes through Raft, changes nothing, and waits for no other broker. Once the node has applied it,
         // the node has all earlier changes.
         let barrier = SetDrainingRequest { broker: NO_BROKER, draining: false };
         let committed =
-            call_on::<_, SetDrainingResponse>(grpc, rpc::brokers::SET_DRAINING.path, barrier, COMMIT_TIMEOUT);
+            call_on::<_, SetDrainingResponse>(grpc, rpc::brokers::SET_DRAINING.path, barrier, commit_timeout);
         committed.await.err().filter(|status| status.code() == Code::NotFound)?;
 
         let request = ListTopicsRequest { include_internal: true };
