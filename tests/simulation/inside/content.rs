@@ -126,11 +126,15 @@ fn compare(
 
 /// Reads the batches between the log's start and its end. Also returns the base offset of the last segment.
 fn read(replica: &Replica) -> (Stored, Offset) {
+    // Nobody repairs a deleted batch, and a walk would not get past its damaged length.
+    let may_hide_start = replica.start < replica.end && durability::has_flipped_segment(replica);
     disk::of(replica.host, |disk| {
         let (mut stored, mut last_base) = (Stored::new(), Offset::ZERO);
         for name in disk.names_in(&replica.directory) {
             let Some(base) = name.strip_suffix(".log").and_then(|base| base.parse().ok()) else { continue };
             let bytes = Bytes::copy_from_slice(disk.content(&replica.directory.join(name), false));
+            let bytes =
+                if may_hide_start && Offset(base) < replica.start { from_offset(bytes, replica.start) } else { bytes };
             let batches = batch::batches(&bytes).map_while(Result::ok);
             let batches = batches.map(|it| (it.header.end_offset(), (it.header, bytes.slice_ref(it.of(&bytes)))));
             stored.extend(batches.filter(|(end, _)| replica.start < *end && *end <= replica.end));
@@ -138,4 +142,14 @@ fn read(replica: &Replica) -> (Stored, Offset) {
         }
         (stored, last_base)
     })
+}
+
+/// Returns the bytes of a segment from the intact batch that has `offset` on, or else all of them.
+fn from_offset(bytes: Bytes, offset: Offset) -> Bytes {
+    let begins_batch = |at: &usize| {
+        let Some(Ok(found)) = batch::batches(&bytes[*at..]).next() else { return false };
+        (found.header.base_offset..found.header.end_offset()).contains(&offset)
+            && batch::compute_crc(found.of(&bytes[*at..])) == found.header.crc
+    };
+    bytes.slice((0..bytes.len()).find(begins_batch).unwrap_or(0)..)
 }

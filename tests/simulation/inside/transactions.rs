@@ -100,9 +100,16 @@ impl Coordinators {
         exchange.if_of(|request: EndTxnRequest, response| {
             let epochs = request.producer_epoch..=request.producer_epoch.saturating_add(1);
             let has_had = |state| self.has_had(request.producer_id.0, epochs.clone(), state);
+            let (id, epoch) = (response.producer_id.0, response.producer_epoch);
+            let is_renewed = id >= 0 && id != request.producer_id.0;
             let is_decided = match request.committed {
                 true => has_had(State::PrepareCommit),
-                false => has_had(State::PrepareAbort) || has_had(State::CompleteAbort),
+                // An abort without a transaction completes at once, and at the last epoch under a new producer id.
+                false => {
+                    has_had(State::PrepareAbort)
+                        || has_had(State::CompleteAbort)
+                        || (is_renewed && self.has_had(id, epoch..=epoch, State::CompleteAbort))
+                }
             };
             demand(response.error_code != 0 || is_decided, &request, &response);
         });

@@ -107,8 +107,9 @@ impl Shape {
         let nodes = mostly_first(chance, &layouts).iter().flat_map(|(roles, count)| vec![*roles; *count]).collect();
         let mut configs: Configs =
             CONFIGS.iter().map(|(name, values)| (name.to_string(), mostly_first(chance, values).to_string())).collect();
-        // Each new segment takes several syncs. A slow disk would not keep up with tiny ones, and overload is no fault.
-        let has_tiny_segments = configs["log.segment.bytes"] == "1024";
+        // Each new segment takes several syncs, and each fetch one. A slow disk would not keep up with tiny ones, and
+        // overload is no fault.
+        let syncs_often = ["log.segment.bytes", "replica.fetch.max.bytes"].iter().any(|name| configs[*name] == "1024");
         let racks = mostly_first(chance, &[0, 2, 3]);
         if racks > 0 {
             let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -119,7 +120,7 @@ impl Shape {
             racks,
             log_disks: mostly_first(chance, &[0, 1, 2, 3]),
             latency_us: mostly_first(chance, &[200, 30, 2_000]),
-            sync_us: mostly_first(chance, &[500, 50, if has_tiny_segments { 1_500 } else { 8_000 }]),
+            sync_us: mostly_first(chance, &[500, 50, if syncs_often { 1_500 } else { 8_000 }]),
             beat_ms: *chance.choose(&[0, 0, 50, 200]),
             configs,
             limits: LIMITS.iter().map(|(name, values)| (name.to_string(), mostly_first(chance, values))).collect(),
