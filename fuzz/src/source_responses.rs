@@ -69,13 +69,12 @@ fn partition(data: PartitionData) {
     let Ok(Some(theirs)) = whole_batches(records.into()) else { return };
     let end = Offset(data.log_start_offset.max(0));
     lacks_records(&theirs.batches, end);
-    let Ok(ours) = stamped(&theirs.bytes, &theirs.batches, end, OUR_EPOCH) else { return };
+    let Ok(ours) = stamped(&theirs.bytes, &theirs.batches, (end, LeaderEpoch::NONE), OUR_EPOCH) else { return };
     let stored = ValidBatches::from_leader(ours.bytes.clone()).expect("a follower accepts the copy");
     assert!(stored.headers().eq(ours.headers()));
     let (our_last, their_last) = ours.headers().last().zip(theirs.headers().last()).expect("there is a batch");
     assert!(continues(our_last, their_last));
-    // A wide gap adds empty batches, which only a compacted topic may have.
-    assert_eq!(compare(&theirs.bytes, &ours.bytes, all, true).0.difference, None);
+    assert_eq!(compare(&theirs.bytes, &ours.bytes, all, false).0.difference, None);
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {

@@ -27,12 +27,7 @@ pub fn continues(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
     if theirs.base_offset >= ours.end_offset() {
         return true;
     }
-    // A mirror has filled a gap, and the other log is less compacted there.
-    let fills = |empty: &BatchHeader, other: &BatchHeader| {
-        let covers = empty.base_offset <= other.base_offset && other.end_offset() <= empty.end_offset();
-        empty.is_empty() && !empty.has_producer() && covers
-    };
-    if fills(ours, theirs) || fills(theirs, ours) {
+    if is_filled_gap(ours, theirs) {
         return true;
     }
     // Compaction keeps these fields of a batch whose records it removes, or whose tombstones it marks.
@@ -41,6 +36,14 @@ pub fn continues(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
     };
     let is_rewritten = |header: &BatchHeader| !header.has_all_records() || header.has_delete_horizon();
     identity(ours) == identity(theirs) && (ours.crc == theirs.crc || is_rewritten(ours) || is_rewritten(theirs))
+}
+
+/// Whether one batch fills a gap of a mirror, in which a less compacted log still has the other.
+pub(crate) fn is_filled_gap(one: &BatchHeader, other: &BatchHeader) -> bool {
+    [(one, other), (other, one)].iter().any(|(empty, kept)| {
+        let covers = empty.base_offset <= kept.base_offset && kept.end_offset() <= empty.end_offset();
+        empty.is_empty() && !empty.has_producer() && covers
+    })
 }
 
 /// Whether compaction has removed records among these batches, or between `end` and them.

@@ -3,6 +3,7 @@
 //! Equal batches differ only in their leader epochs. Each cluster compacts by itself, so batches of a compacted topic
 //! may lack records on either side. Their remaining records are compared one by one.
 
+use crate::records::batches::is_filled_gap;
 use highwater_budget::Piece;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_records::batch::{self, BatchHeader, PREFIX_BYTES};
@@ -59,7 +60,7 @@ pub fn compare(theirs: &[u8], ours: &[u8], range: Range<Offset>, is_compacted: b
     for base in offsets {
         let compared = match (theirs.get(&base), ours.get(&base)) {
             (Some(theirs), Some(ours)) => compare_batch(theirs, ours, is_compacted, &mut tally),
-            (Some((header, _)), None) | (None, Some((header, _))) if is_compacted => {
+            (Some((header, _)), None) | (None, Some((header, _))) if is_compacted || header.is_empty() => {
                 tally.compacted_records += record_count(header);
                 Ok(())
             }
@@ -140,7 +141,7 @@ fn compare_batch(
             let kind = (header.is_transactional(), header.is_control());
             (header.last_offset_delta, header.producer_id, header.producer_epoch, header.base_sequence, kind)
         };
-        if identity(their_header) != identity(header) {
+        if identity(their_header) != identity(header) && !is_filled_gap(their_header, header) {
             return Err(differs("the batches have different lengths or producers"));
         }
         let unreadable = |error: RecordError| differs(&format!("the batches differ, and one cannot be read: {error}"));
@@ -223,6 +224,18 @@ mod tests {
         assert_eq!(evidence(batch(4, 7, "efg")), (Some(3), Some(3)));
         assert_eq!(evidence(batch(3, 7, "  X")), (Some(3), None));
         assert_eq!(evidence(batch(6, 7, "XYZ")), (Some(3), None));
+    }
+
+    #[test]
+    fn a_filled_gap_is_no_difference() {
+        let thinned = crate::records::batches::whole_batches(batch(6, 1, "ghi").into()).unwrap().unwrap();
+        let (end, epoch) = ((Offset(0), LeaderEpoch::NONE), LeaderEpoch(7));
+        let copy =
+            [crate::records::batches::stamped(&thinned.bytes, &thinned.batches, end, epoch).unwrap().bytes.to_vec()];
+        assert_eq!(outcome(&[batch(6, 1, "ghi")], &copy, false), (3, 0, None, 9));
+        let whole = [batch(0, 1, "abc"), batch(3, 1, "def"), batch(6, 1, "ghi")];
+        assert_eq!(outcome(&whole, &copy, true), (3, 6, None, 9));
+        assert_eq!(outcome(&whole, &copy, false), (0, 0, Some(0), 9));
     }
 
     #[test]
