@@ -51,9 +51,9 @@ fn check_seen_in_bucket(partition: &Partition, log: &PartitionLog, view: &Replic
     };
     let segments = objects.iter().filter(|(name, _)| name.ends_with(".segment"));
     let seen = BTreeSet::from_iter(segments.map(|(_, bytes)| offsets_in(bytes)));
-    let first_unseen = seen
-        .into_iter()
-        .fold(before.max(entry.start), |next, (base, end)| if base <= next { next.max(end) } else { next });
+    // A download leaves gaps too, where aborted batches were.
+    let from = before.max(entry.start).max(log.compaction().gaps_end);
+    let first_unseen = seen.into_iter().fold(from, |next, (base, end)| if base <= next { next.max(end) } else { next });
     if first_unseen < replica.start {
         let own = replica.describe();
         partition.fail("dropped unseen", format_args!("{own}, and has read no object with offset {first_unseen}"));
