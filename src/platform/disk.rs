@@ -19,6 +19,7 @@ mod kernel;
 mod lock;
 pub mod private;
 pub mod system;
+pub mod unwritten;
 
 pub use self::error::{is_full, is_open_failure, is_transient, is_unreadable};
 pub use self::file::{File, Reach, sync_file_system};

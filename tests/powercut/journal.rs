@@ -292,6 +292,24 @@ fn old_errors_in_all_segments_do_not_stop_a_start() {
     assert!(comes_up(&mut powered, Under::Shim));
 }
 
+/// A kill during a failing sync leaves neither the error nor a note of it.
+#[test]
+fn a_start_finds_bytes_that_the_disk_lacks_without_any_error() {
+    let mut powered = started("gone-errors", FEW);
+    let load = write(&powered, FEW);
+    powered.kill(1);
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    assert!(!powered.log(1).contains("the disk lacked"), "a healthy disk raises no alarm");
+
+    powered.kill(1);
+    let files = [segments(&powered).pop().expect("a segment"), powered.data(1).join("metadata/db")];
+    powered.set_faults(1, &files.map(|file| Fault::OnlyCached { file }));
+    assert_exactly_once(&load.acks, &start_and_read(&mut powered, FEW));
+    let count = |text| powered.log(1).matches(text).count();
+    let found = ["the disk lacked records", "a write to the disk failed before", "the disk lacked metadata"].map(count);
+    assert_eq!(found, [1, 1, 1], "both files are written again, and one replica is reported");
+}
+
 /// Release 0.1.0 ignores a journal. A run without the journal's files stands for it.
 #[test]
 fn a_journal_that_is_older_than_the_last_run_is_not_replayed() {

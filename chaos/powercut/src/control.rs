@@ -41,6 +41,9 @@ pub enum Fault {
     /// The file still holds the error of an earlier write-back. A process's first sync of it fails with EIO, and loses
     /// nothing.
     OldError { file: PathBuf },
+    /// Only the page cache has the file's bytes, as after a failed write-back whose error is gone. A direct read at an
+    /// offset finds the file empty.
+    OnlyCached { file: PathBuf },
     /// A syncfs through a path below this one succeeds and makes nothing durable, as on FUSE.
     IgnoredSyncfs { below: PathBuf },
     /// A syncfs through a path below this one waits until the fault ends, as it does for other programs' writes.
@@ -58,6 +61,7 @@ impl Fault {
             Fault::Frozen { below } => ("frozen".to_string(), below),
             Fault::BadPage { file, page } => (format!("bad-page={page}"), file),
             Fault::OldError { file } => ("old-error".to_string(), file),
+            Fault::OnlyCached { file } => ("only-cached".to_string(), file),
             Fault::IgnoredSyncfs { below } => ("ignored-syncfs".to_string(), below),
             Fault::StalledSyncfs { below } => ("stalled-syncfs".to_string(), below),
         };
@@ -73,6 +77,7 @@ impl Fault {
             "write" => Some(Fault::Write { below }),
             "frozen" => Some(Fault::Frozen { below }),
             "old-error" => Some(Fault::OldError { file: below }),
+            "only-cached" => Some(Fault::OnlyCached { file: below }),
             "ignored-syncfs" => Some(Fault::IgnoredSyncfs { below }),
             "stalled-syncfs" => Some(Fault::StalledSyncfs { below }),
             other => match other.split_once('=')? {
@@ -123,6 +128,7 @@ mod tests {
             Fault::Full { below: below.clone(), bytes: 77 },
             Fault::BadPage { file: below.clone(), page: 3 },
             Fault::OldError { file: below.clone() },
+            Fault::OnlyCached { file: below.clone() },
             Fault::IgnoredSyncfs { below: below.clone() },
             Fault::StalledSyncfs { below: below.clone() },
             Fault::SlowRead { below, bytes_per_second: 1_000 },

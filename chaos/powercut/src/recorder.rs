@@ -196,6 +196,7 @@ impl Recorder {
         call: impl FnOnce(u64) -> isize,
     ) -> isize {
         match self.faults.readable(fd, offset, bytes) {
+            _ if self.faults.finds_nothing(fd) => 0,
             readable if readable >= bytes_min.min(bytes) => self.read(fd, readable, may_wait, || call(readable)),
             _ => sys::refuse(if may_wait { libc::EIO } else { libc::EAGAIN }),
         }

@@ -1,6 +1,6 @@
 //! The metadata folder's files: the few operations that must be durable.
 
-use highwater_platform::disk::{self, File};
+use highwater_platform::disk::{self, File, unwritten};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,14 +19,38 @@ pub(crate) fn create(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a file's present content durable, if there is such a file. A killed process may have left it in the page
-/// cache.
-pub(crate) fn sync_if_there(folder: &Path, name: &str) -> io::Result<()> {
-    match File::open(&folder.join(name)) {
-        Ok(file) => file.sync_all().inspect_err(|error| note_loss(folder, &error.to_string())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+/// Makes the present content of sled's file durable, if there is such a file. A killed process may have left it in the
+/// page cache.
+pub(super) fn sync_sled_file(folder: &Path) -> io::Result<()> {
+    let path = folder.join("db");
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    match disk::FolderLock::of_file(&path) {
+        Ok(_lock) => sync_inherited(folder, &file),
+        // The earlier holder lives. It may still write, and it notes its own failures.
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => sync(folder, &file),
         Err(error) => Err(error),
     }
+}
+
+/// Syncs a file of an earlier run, which may have ended before it could note a failed sync. That run has acknowledged
+/// none of the bytes of this sync, but the new one will acknowledge all that it reads.
+pub(super) fn sync_inherited(folder: &Path, file: &File) -> io::Result<()> {
+    sync(folder, file)?;
+    if !unwritten::write_again(file, 0..file.len()?)? {
+        return Ok(());
+    }
+    logging::warn!(
+        folder = %folder.display(),
+        "the disk lacked metadata that the page cache had, so it was written again; test the disk"
+    );
+    sync(folder, file)
+}
+
+fn sync(folder: &Path, file: &File) -> io::Result<()> {
+    file.sync_all().inspect_err(|error| note_loss(folder, &error.to_string()))
 }
 
 /// Returns the file's content, or `None` if there is no such file. Refuses more than `bound` bytes.

@@ -46,7 +46,7 @@ impl SimulatedStore {
         }
         // A torn batch goes. A killed process may have left the others in the page cache.
         let cut = store.file.set_len((bytes.len() - rest.len()) as u64);
-        let synced = cut.and_then(|()| store.file.sync_all()).and_then(|()| disk::sync_dir(dir));
+        let synced = cut.and_then(|()| folder::sync_inherited(dir, &store.file)).and_then(|()| disk::sync_dir(dir));
         synced.inspect_err(|error| folder::note_loss(dir, &error.to_string()))?;
         store.file.allocate_ahead(AHEAD_BYTES / 2, AHEAD_BYTES);
         Ok(store)

@@ -135,7 +135,7 @@ impl SledStore {
         disk::remove_dir_all(&dir.join(REBUILT_FOLDER))?;
         // sled is about to reuse the place of pages that a killed process had replaced, so the new pages have to be
         // durable.
-        folder::sync_if_there(dir, "db")?;
+        folder::sync_sled_file(dir)?;
         // Recovery writes too.
         reserve.make_room(SEGMENT_BYTES as u64);
         let db = open_sled(dir)?;

@@ -27,6 +27,13 @@ impl FolderLock {
         Ok(FolderLock { file: Some(file) })
     }
 
+    /// As [`FolderLock::acquire`], for a folder whose users lock one of their own files, as sled does.
+    pub fn of_file(path: &Path) -> io::Result<FolderLock> {
+        let file = fs::File::open(path)?;
+        rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
+        Ok(FolderLock { file: Some(file) })
+    }
+
     /// Whether a process holds the lock of `folder`. Any number of callers may ask at once, but each holds the lock for
     /// a moment, in which [`FolderLock::acquire`] fails.
     pub fn is_held(folder: &Path) -> io::Result<bool> {

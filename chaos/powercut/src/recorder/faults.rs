@@ -192,6 +192,14 @@ impl Faults {
         ahead.map(|bad| bad.start.saturating_sub(offset)).fold(bytes, u64::min)
     }
 
+    /// Whether a read through this descriptor goes to a disk that lacks the file's bytes.
+    pub fn finds_nothing(&self, fd: RawFd) -> bool {
+        let Some(path) = self.are_any().then(|| sys::path_of(fd).ok()).flatten() else { return false };
+        let is_it = |fault: &Fault| matches!(fault, Fault::OnlyCached { file } if file.as_os_str().as_bytes() == path);
+        lock_mutex(&self.active_faults).iter().any(is_it)
+            && crate::call!(SYS_fcntl, fd, libc::F_GETFL) & libc::O_DIRECT as isize != 0
+    }
+
     /// Gives back the space of a removed file.
     pub fn give_back(&self, bytes: u64) {
         if self.are_any() {

@@ -32,8 +32,10 @@ impl Recovery<'_> {
         let Opened { segments, log_start, log_end, epochs, .. } = opened;
         let first = segments.partition_point(|s| s.base <= noted.from).saturating_sub(1);
         for segment in segments[first..].iter().take_while(|s| s.base < noted.to && s.size() > 0) {
-            // The bytes may have been filled in and not been synced.
-            self.agree_with_disk(&*segment.log.get()?)?;
+            // The bytes may have been filled in and not been synced, or the earlier run has ended with a failed sync.
+            let file = segment.log.get()?;
+            self.agree_with_disk(&file)?;
+            file.drop_cached_pages()?;
         }
         // Those syncs may have met a failed write-back.
         if let Some(lost) = Damage::load(self.folder)?.filter(Damage::is_cut) {

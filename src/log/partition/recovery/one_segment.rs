@@ -59,7 +59,8 @@ impl Recovery<'_> {
             Ok(())
         };
         let newest = |epochs: &Epochs| epochs.latest().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
-        let (mut position, mut next, mut kept, mut corrected_at) = (segment.size(), from, None, None);
+        let known_bytes = segment.size();
+        let (mut position, mut next, mut kept, mut corrected_at) = (known_bytes, from, None, None);
         let end = loop {
             let epoch = newest(epochs);
             let end = scan(&file, position, first_of(next), epoch, successor, |header, at| take(epochs, header, at))?;
@@ -85,6 +86,7 @@ impl Recovery<'_> {
                 Salvage::Cut => break end,
             }
         };
+        self.save_unwritten(&file, known_bytes..end.position)?;
         // The next recovery may begin behind this segment.
         if let Some(kept) = &kept
             && Damage::load(self.folder)?.is_none()

@@ -11,8 +11,9 @@ use crate::partition::recovery_point::file::RecoveryPoint;
 use crate::segment::reindex::make_indexes;
 use crate::segment::{Segment, file_name};
 use highwater_ids::Offset;
-use highwater_platform::disk::{self, File};
+use highwater_platform::disk::{self, File, unwritten};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -73,7 +74,7 @@ impl Recovery<'_> {
         files.iter().try_for_each(|file| self.offline_if_failed(file.sync_data().map_err(final_unless_open_failure)))
     }
 
-    /// Syncs a segment before it is read, so that the page cache shows only bytes that the disk has.
+    /// Syncs a segment before it is read. If that shows a failed write-back, the bytes come from the disk.
     pub(super) fn agree_with_disk(&self, file: &File) -> io::Result<()> {
         if self.context.offline.load(Ordering::Relaxed) {
             // Nothing is synced again (rule 19), and an error would not be an old one.
@@ -86,6 +87,22 @@ impl Recovery<'_> {
             Some(error) => self.offline_if_failed(Damage::note_failed_write_back(self.folder, &error)),
             None => Ok(()),
         }
+    }
+
+    /// Makes the checked bytes of a segment durable, even if the earlier run ended with the error of their write-back.
+    pub(super) fn save_unwritten(&self, file: &Arc<File>, checked: Range<u64>) -> io::Result<()> {
+        // After a noted loss the bytes were read from the disk.
+        let is_in_doubt = !self.is_synced && !self.context.may_have_lost_writes;
+        if !is_in_doubt || !self.offline_if_failed(unwritten::write_again(file, checked))? {
+            return Ok(());
+        }
+        self.sync_each(vec![file.clone()])?;
+        logging::warn!(
+            folder = %self.folder.display(),
+            "the disk lacked records that the page cache had, so they were written again; test the disk"
+        );
+        // Later pages may have left the page cache already.
+        self.offline_if_failed(Damage::note_lost_end(self.folder, "a write to the disk failed before this start"))
     }
 
     /// Takes the folder offline if a write or sync of this recovery failed. There is no second try, because it would

@@ -210,6 +210,9 @@ impl Open {
 impl Descriptor for Open {
     fn read(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         Ok(with(|disk| {
+            if self.is_direct.load(Ordering::Relaxed) {
+                return Ok(disk.file(self.inode)?.read_direct(buffer, position as usize));
+            }
             if (position as usize) < disk.file(self.inode)?.cold_bytes {
                 disk.file(self.inode)?.cold_bytes = 0;
                 charge(disk, self.inode);

@@ -65,6 +65,17 @@ impl File {
         count
     }
 
+    /// Reads past the page cache. As on Linux, the unsynced changes are seen too.
+    pub(super) fn read_direct(&self, buffer: &mut [u8], position: usize) -> usize {
+        let mut length = self.durable.length;
+        self.durable.copy(position, buffer);
+        for change in &self.unsynced {
+            change.lengthen(&mut length);
+            change.apply_to_part(position, buffer);
+        }
+        buffer.len().min(length.saturating_sub(position))
+    }
+
     pub(super) fn write(&mut self, position: usize, bytes: Vec<u8>) {
         self.change(Change::Write(position, bytes));
     }
