@@ -56,7 +56,7 @@ impl Users for AccessService {
             keys::check(mechanism, &credential).map_err(invalid)?;
             credentials.insert(mechanism, Some(credential));
         }
-        let replaced = self.parts.current_image().await?.access.users.contains_key(&name);
+        let replaced = self.parts.proven_image().await?.access.users.contains_key(&name);
         if replaced && !replace {
             return Err(Status::already_exists(format!(
                 "user '{name}' exists; to change its password, give --replace"
@@ -68,7 +68,7 @@ impl Users for AccessService {
 
     async fn delete(&self, request: Request<DeleteUserRequest>) -> Reply<DeleteUserResponse> {
         let user = request.into_inner().name;
-        let image = self.parts.current_image().await?;
+        let image = self.parts.proven_image().await?;
         if !image.access.users.contains_key(&user) {
             return Err(Status::not_found(format!("user '{user:.300}' does not exist")));
         }
@@ -100,7 +100,7 @@ impl Acls for AccessService {
 
     async fn remove(&self, request: Request<ChangeAclsRequest>) -> Reply<AclsResponse> {
         let acls = decode(request.get_ref())?;
-        self.parts.current_image().await?;
+        self.parts.proven_image().await?;
         let existing: Vec<Acl> = acls.iter().filter(|acl| self.exists(acl)).cloned().collect();
         if existing.is_empty() {
             return Err(Status::not_found("there is no such ACL; `highwater acl list` prints those that exist"));

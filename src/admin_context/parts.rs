@@ -80,6 +80,7 @@ impl AdminParts {
     }
 
     /// Waits until this node has all committed metadata, so that it sees a change that was just made through another node.
+    /// A deposed controller may answer, so this is no proof.
     pub async fn current_image(&self) -> Result<Arc<Image>, Status> {
         let described = self.controller.submit(Intent::DescribeQuorum, INTENT_TIMEOUT).await;
         let IntentAnswer::Quorum(report) = described.map_err(|error| errors::of_query(&error))? else {

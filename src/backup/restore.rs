@@ -59,7 +59,7 @@ pub(crate) async fn run(
         return Err(Status::invalid_argument("a new name needs the topic to restore"));
     }
     cluster.local.bucket()?;
-    cluster.parts.current_image().await?;
+    cluster.parts.proven_image().await?;
     for _ in 0..ATTEMPTS {
         let Some(prepared) = prepare(&cluster, &request, &progress).await? else { continue };
         if request.dry_run {

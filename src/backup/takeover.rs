@@ -37,7 +37,7 @@ use tonic::Status;
 
 pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Result<TakeBucketResponse, Status> {
     let bucket = cluster.local.bucket()?;
-    let image = cluster.parts.current_image().await?;
+    let image = cluster.parts.proven_image().await?;
     let state = &image.tiers.bucket;
     if state.ownership.is_new() {
         return Err(refused(

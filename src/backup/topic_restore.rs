@@ -55,7 +55,7 @@ pub(crate) async fn run(
         return Err(Status::invalid_argument(format!("{name} is the name of an internal topic")));
     }
     let bucket = cluster.local.bucket()?;
-    cluster.parts.current_image().await?;
+    cluster.parts.proven_image().await?;
     let found = hold::find(bucket, name).await.map_err(refused)?;
     let begun = found.and_then(|found| resumable(found, &cluster.parts.image()));
     let (source, saved) = find_topic(bucket, &request, begun).await?;

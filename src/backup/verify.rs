@@ -5,13 +5,13 @@ use super::status::tiered_topics;
 use futures::StreamExt;
 use highwater_admin_api::ranges;
 use highwater_admin_context::errors;
+use highwater_admin_context::parts::AdminParts;
 use highwater_admin_context::progress::{Progress, refused};
 use highwater_controller::bucket::ownership::TOPICS_DIRECTORY;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_metadata::quorum::Quorum;
 use highwater_platform::clock;
 use highwater_platform::store::StoreErrorKind;
 use highwater_proto::admin::{TierProblem, TierRange, VerifyTierRequest, VerifyTierResponse};
@@ -23,6 +23,7 @@ use highwater_tier::name;
 use highwater_tier::objects::Objects;
 use highwater_tier::verify::{self, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -31,7 +32,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const PROBLEMS_MAX: usize = 1_000;
 
 struct Verifier {
-    quorum: Quorum,
+    parts: Arc<AdminParts>,
     bucket: Bucket,
     is_deep: bool,
     report: VerifyTierResponse,
@@ -45,7 +46,7 @@ pub(crate) async fn run(
     progress: Progress<VerifyTierResponse>,
 ) -> Result<VerifyTierResponse, Status> {
     let bucket = cluster.local.bucket()?.clone();
-    let image = cluster.parts.current_image().await?;
+    let image = cluster.parts.proven_image().await?;
     let topics = tiered_topics(&image, &request.topic)?;
     let wanted: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let entries = image.tiers.partitions.iter().filter(|(id, _)| wanted.contains(&id.topic));
@@ -68,9 +69,8 @@ pub(crate) async fn run(
         }
         Err(error) => warnings.push(error.to_string()),
     }
-    let (quorum, is_deep) = (cluster.parts.quorum.clone(), request.deep);
-    let mut verifier =
-        Verifier { quorum, bucket: bucket.clone(), is_deep, report, progress, reported_at: clock::now() };
+    let (parts, is_deep) = (cluster.parts.clone(), request.deep);
+    let mut verifier = Verifier { parts, bucket: bucket.clone(), is_deep, report, progress, reported_at: clock::now() };
     let verifying = async move {
         for topic in topics {
             for number in (0..).take(topic.partitions.len()) {
@@ -140,7 +140,10 @@ impl Verifier {
             self.report_if_due().await;
         }
 
-        // Retention may have removed objects during a long check.
+        // Retention may have removed objects during a long check, and a node that is cut off would not know it.
+        if !unreadable.is_empty() {
+            self.parts.proven_image().await?;
+        }
         let present = self.entry_of(id);
         let needed = match unreadable.is_empty() || present.manifest() == entry.manifest() {
             true => None,
@@ -212,7 +215,7 @@ impl Verifier {
     }
 
     fn entry_of(&self, id: TopicPartition) -> TieredPartition {
-        self.quorum.image().tiers.partitions.get(&id).copied().unwrap_or_default()
+        self.parts.image().tiers.partitions.get(&id).copied().unwrap_or_default()
     }
 
     async fn report_if_due(&mut self) {

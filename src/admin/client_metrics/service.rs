@@ -64,7 +64,7 @@ impl ClientMetrics for ClientMetricsService {
         request: Request<DeleteMetricsSubscriptionRequest>,
     ) -> Reply<DeleteMetricsSubscriptionResponse> {
         let name = request.into_inner().name;
-        let exists = self.parts.current_image().await?.configs.subscriptions().any(|(known, _)| known == name);
+        let exists = self.parts.proven_image().await?.configs.subscriptions().any(|(known, _)| known == name);
         if !exists {
             return Err(Status::not_found(format!("no subscription is named '{name}'")));
         }

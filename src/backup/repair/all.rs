@@ -19,7 +19,7 @@ pub(crate) async fn run(
     request: RepairTierRequest,
     progress: Progress<RepairTierResponse>,
 ) -> Result<RepairTierResponse, Status> {
-    let image = cluster.parts.current_image().await?;
+    let image = cluster.parts.proven_image().await?;
     cluster.until_writable().await?;
     let mut wanted = Vec::new();
     for topic in tiered_topics(&image, &request.topic)? {

@@ -77,6 +77,8 @@ impl Repair {
         };
         let mut refusal = Status::unavailable("the partition has changed meanwhile");
         for _ in 0..ATTEMPTS_MAX {
+            // An old entry leads to replaced objects, whose records would be reported as lost.
+            self.cluster.parts.proven_image().await?;
             let (leader_epoch, entry, stored) = self.current().await?;
             let attempt = Arc::new(Attempt::at(entry.revision.saturating_add(1)));
             self.objects.attempt = Some(attempt.clone());
