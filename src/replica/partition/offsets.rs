@@ -46,13 +46,15 @@ impl Partition {
                 true => found(offset, LeaderEpoch::NONE),
                 false => found(offset, log.epoch_at(offset).unwrap_or(leader.epoch())),
             };
-            let (tier, start) = (guard.tier.as_deref(), visible_start(&guard.tier, log, high_watermark));
+            // The stored high watermark of a new leader may lie below a start that its predecessor has told.
+            let start_max = if leader.knows_high_watermark() { high_watermark } else { log.log_end() };
+            let (tier, start) = (guard.tier.as_deref(), visible_start(&guard.tier, log, start_max));
             match spec {
                 OffsetSpec::Latest if !leader.knows_high_watermark() => return Err(PartitionError::OffsetNotAvailable),
                 OffsetSpec::Latest => return found(upper, leader.epoch()),
                 OffsetSpec::Earliest => return at(start),
                 OffsetSpec::EarliestLocal => {
-                    return at(tier.map_or(start, |tier| tier.local_start(log).min(high_watermark)));
+                    return at(tier.map_or(start, |tier| tier.local_start(log).min(start_max)));
                 }
                 OffsetSpec::LatestTiered => {
                     let stored = tier.and_then(|tier| tier.readable(log)?.stored);
