@@ -21,6 +21,7 @@ use self::steps::Recovery;
 use super::checkpoint::Checkpoint;
 use super::compaction::state::{self, CompactionState};
 use super::compaction::swap;
+use super::epochs::Epochs;
 use super::log::Opened;
 use super::recovery_point::file::RecoveryPoint;
 use crate::config::LogConfig;
@@ -70,6 +71,10 @@ pub(crate) fn open(
         let lost = noted.map(|damage| Damage { from: Offset::ZERO, to: Offset::ZERO, ..damage });
         return Ok(Opened { damage: lost, ..recovery.empty() });
     }
+    // A full disk may have refused a new log start, and taken the epochs that begin there later on.
+    let start = checkpoint.unwrap_or_default().log_start.max(files.bases[0]).max(compaction.gaps_end);
+    let is_whole = |epochs: &Epochs| epochs.entries().first().is_none_or(|(_, first)| *first <= start);
+    let (epochs, point) = (epochs.filter(is_whole), point.filter(|point| is_whole(&point.epochs)));
     if clean
         && let (Some(checkpoint), Some(epochs)) = (checkpoint, epochs.clone())
         && let Some(opened) = recovery.trust_files(&files, checkpoint, epochs)?

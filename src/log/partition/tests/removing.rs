@@ -110,6 +110,23 @@ fn a_cut_that_ends_between_the_checkpoint_and_the_epoch_file_forgets_no_epoch() 
 }
 
 #[test]
+fn records_that_return_with_a_lost_log_start_have_their_epochs() {
+    let (data, folder) = new_folder(false);
+    let mut log = open(&folder, config());
+    (0..4).for_each(|epoch| append(&mut log, Batch::at(0).records(10), epoch));
+    flush(&mut log);
+    log.advance_log_start(Offset(10)).unwrap();
+    // A full disk has refused the start 25, and has taken its epochs.
+    log.epochs.truncate_start(Offset(25));
+    disk::write_atomic(&log.folder().join(EPOCH_FILE), log.epochs.encode().as_bytes()).unwrap();
+    drop((log, folder));
+
+    let log = open(&LogFolder::open(data.path(), false).unwrap(), config());
+    assert_eq!(log.log_start(), Offset(10));
+    assert_eq!([15, 20, 35].map(|offset| log.epoch_at(Offset(offset))), [1, 2, 3].map(|it| Some(LeaderEpoch(it))));
+}
+
+#[test]
 fn a_restart_forgets_all_and_survives_a_crash() {
     let data = tempfile::tempdir().unwrap();
     for start in [1000, 3] {
