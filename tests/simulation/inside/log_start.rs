@@ -10,6 +10,7 @@ use highwater_platform::clock;
 use highwater_records::batch;
 use highwater_replica::view::ReplicaView;
 use highwater_tier::name;
+use highwater_tier::segment::Trailer;
 use std::collections::BTreeSet;
 
 pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView, before: Offset) {
@@ -44,15 +45,19 @@ fn check_seen_in_bucket(partition: &Partition, log: &PartitionLog, view: &Replic
     let (Some(entry), replica) = (entry, &partition.replicas[&view.broker]) else { return };
     let objects = bucket::read_by(replica.host, &format!("{}/", name::directory(log.id())));
     let offsets_in = |bytes: &[u8]| {
+        // An upload of downloaded records has gaps where aborted batches were, so only the trailer tells its offsets.
+        let trailer = &bytes[batch::batches(bytes).map_while(Result::ok).map(|found| found.size).sum()..];
+        if let Ok(trailer) = Trailer::decode(trailer) {
+            return (trailer.base, trailer.end);
+        }
         let mut headers = batch::batches(bytes).map_while(Result::ok).map(|found| found.header).peekable();
-        // A repair writes a segment without batches for the offsets that it skips.
+        // The object is damaged.
         let first = headers.peek().map_or(Offset::ZERO, |first| first.base_offset);
         (first, headers.last().map_or(Offset(i64::MAX), |last| last.end_offset()))
     };
     let segments = objects.iter().filter(|(name, _)| name.ends_with(".segment"));
     let seen = BTreeSet::from_iter(segments.map(|(_, bytes)| offsets_in(bytes)));
-    // A download leaves gaps too, where aborted batches were.
-    let from = before.max(entry.start).max(log.compaction().gaps_end);
+    let from = before.max(entry.start);
     let first_unseen = seen.into_iter().fold(from, |next, (base, end)| if base <= next { next.max(end) } else { next });
     if first_unseen < replica.start {
         let own = replica.describe();
