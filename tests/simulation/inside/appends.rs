@@ -9,6 +9,7 @@ use bytes::Bytes;
 use highwater_ids::{BrokerId, Offset};
 use highwater_log::partition::log::PartitionLog;
 use highwater_records::batch::{self, BatchHeader};
+use highwater_records::control::Outcome;
 
 /// Takes in the batches that a replica has just appended. Returns the markers that it has written as a leader.
 pub(super) fn check(
@@ -29,6 +30,9 @@ pub(super) fn check(
         replica.cut_off.take_if(|cut_off| tip.is_none_or(|tip| tip.end() > cut_off.base() && tip.continues(cut_off)));
         if tip.is_some_and(|whole| header.record_count < whole.header.record_count) {
             replica.thinned_end = replica.thinned_end.max(header.end_offset());
+        }
+        if !header.is_empty() && tip.is_some_and(|batch| batch.marker() == Some(Outcome::Abort)) {
+            replica.abort_end = header.end_offset();
         }
         replica.unsynced.push_back((header.end_offset(), bytes));
         markers.extend(tip.filter(|_| header.is_control() && replica.leadership.is_some() && !replica.is_mirror));

@@ -1,7 +1,7 @@
 //! Keeps the committed records, and checks that every replica which may lead next has them (invariants 1 to 3).
 
 use super::batch::Batch;
-use super::model::{Era, Partition};
+use super::model::{Era, Partition, Replica};
 use crate::report;
 use highwater_ids::{BrokerId, Offset};
 use highwater_log::partition::log::PartitionLog;
@@ -59,12 +59,18 @@ fn note_keys(partition: &mut Partition, batch: &'static Batch) {
 pub(super) fn check_holders(partition: &Partition, lineage: Lineage, moment: &str) {
     let Some(state) = partition.state(lineage).filter(|_| !partition.is_garbled) else { return };
     let Some(Era { committed, synced_end, .. }) = partition.eras.get(&state.unclean_epoch) else { return };
+    // A replica that copies a compacted log may get no marker that needs a sync.
+    let needed_end = |replica: &Replica| match replica.is_page_cache && partition.was_compacted {
+        true => replica.abort_end.min(*synced_end),
+        false => *synced_end,
+    };
+    let is_synced = |replica: &Replica| replica.durable_end.max(replica.start) >= needed_end(replica);
     for broker in state.isr.iter().chain(&state.elr) {
         let replica = partition.replicas.get(broker);
         match replica {
             // The broker has gone on after a recovery, and its former cluster does not know that.
             Some(replica) if replica.lineage != lineage => {}
-            Some(replica) if replica.holds(committed) && replica.durable_end.max(replica.start) >= *synced_end => {}
+            Some(replica) if replica.holds(committed) && is_synced(replica) => {}
             Some(replica) if replica.is_copied_again => report::excuse("a cut has emptied a compacted mirror"),
             Some(replica) if replica.has_lost => report::excuse("a replica has not reported its loss yet"),
             _ => {

@@ -80,6 +80,8 @@ pub(super) struct Replica {
     pub clean_end: Offset,
     /// The end of the last batch that it has copied without some of its records.
     pub thinned_end: Offset,
+    /// The end of the last marker of an abort that it has appended with its record.
+    pub abort_end: Offset,
     /// The batches above the durable end, each with its end.
     pub unsynced: VecDeque<(Offset, Bytes)>,
     pub epoch: LeaderEpoch,

@@ -102,6 +102,7 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         high_watermark: view.high_watermark,
         clean_end: before.as_ref().map_or(Offset::ZERO, |before| before.clean_end),
         thinned_end: before.as_ref().map_or(Offset::ZERO, |before| before.thinned_end),
+        abort_end: before.as_ref().map_or(Offset::ZERO, |before| before.abort_end.min(end)),
         unsynced: Default::default(),
         // Fetches of the former process may still be on their way.
         epoch: before.as_ref().map_or(LeaderEpoch::NONE, |before| before.epoch),
