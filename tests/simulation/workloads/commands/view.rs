@@ -115,7 +115,9 @@ impl View {
 pub async fn stores_purges(cluster: &Cluster) -> bool {
     loop {
         for node in cluster.nodes().into_iter().filter(|node| node.is_ready()) {
-            if let Ok(status) = UpgradeClient::new(node.admin(READ_TIMEOUT)).describe(DescribeUpgradeRequest {}).await {
+            // The node waits 1.5 seconds for a silent one.
+            let mut client = UpgradeClient::new(node.admin(2 * READ_TIMEOUT));
+            if let Ok(status) = client.describe(DescribeUpgradeRequest {}).await {
                 return Level::of_field(status.get_ref().level).has(Feature::StoredPurges);
             }
         }
