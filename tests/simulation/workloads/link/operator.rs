@@ -4,6 +4,7 @@ use super::admin::Admin;
 use super::cursor::Cursor;
 use super::group::{self, GROUP};
 use super::ledger::{Kind, Ledger};
+use super::reversal::Parted;
 use super::transactions;
 use super::writer::Writer;
 use crate::clients::client::Client;
@@ -41,6 +42,8 @@ pub struct Operator {
     pub mirror_clients: Vec<Running>,
     /// Moves whenever the mirror has served all that was acknowledged at an earlier time.
     pub caught_up: Rc<Progress>,
+    /// The partitions of the last reversal.
+    pub reversed: Vec<Parted>,
     commits_with_epochs: bool,
     names: Cell<usize>,
 }
@@ -61,6 +64,7 @@ impl Operator {
             source_clients: Vec::new(),
             mirror_clients: Vec::new(),
             caught_up: run.progress("the link's mirror catches up", Needs::Transactions, CATCH_UP_MAX),
+            reversed: Vec::new(),
             commits_with_epochs: !chance.one_in(3),
             chance,
             names: Cell::new(0),

@@ -4,7 +4,7 @@ use super::ledger::{Kind, Ledger};
 use super::operator::{Operator, named_offsets};
 use super::routine::has_errors;
 use crate::report;
-use highwater_proto::admin::{MirrorReport, ReverseMirrorRequest};
+use highwater_proto::admin::{MirrorReport, MirrorTopic, ReverseMirrorRequest};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -47,6 +47,15 @@ impl Operator {
             request.cut_head |= is_named(HEAD);
             self.rest(0, 300).await;
         }
+    }
+
+    /// Whether a partition has stopped at records that were never acknowledged. The leader of the reversal may lack them.
+    pub fn has_unacked_tail(&self, topic: &MirrorTopic) -> bool {
+        self.reversed.iter().filter(|one| one.former.topic == topic.name).any(|one| {
+            let problem = topic.partitions.get(one.former.partition as usize).map_or("", |it| &it.problem);
+            problem.contains("were never copied")
+                && named_offsets(problem).is_some_and(|tail| tail.start >= one.seal.max(one.former.acked_end.get()))
+        })
     }
 
     /// Whether the mirror's cluster may still have the plan's lasting fault.

@@ -63,6 +63,11 @@ impl Operator {
             } else if may_miss_tombstones && topic.reason.contains("missed tombstones") {
                 report::excuse("link that missed tombstones");
                 condition = Condition::MissedTombstones;
+            } else if self.has_unacked_tail(topic) {
+                report::excuse("a new leader has a tail that nobody was promised");
+                let (name, topics) = (self.link.clone(), vec![topic.name.clone()]);
+                let request = ReverseMirrorRequest { name, topics, cut_tail: true, ..Default::default() };
+                let _ = self.mirror.reverse(&request).await;
             } else if !topic.reason.is_empty() {
                 self.fail("link stopped", &topic.reason);
             }

@@ -50,6 +50,7 @@ impl Operator {
         }
         self.rest(0, 1_500).await;
         self.reverse(&parted).await;
+        self.reversed = parted;
         self.start_mirror_clients(&self.ledgers()).await;
         delete_link(&self.source, &old_link).await;
     }
