@@ -1,6 +1,8 @@
 //! Checks the elections that give up records, and the forks that the image notes for them (docs/internals/history.md).
 
 use super::model::{Candidate, Partition};
+use super::world;
+use crate::machine::host::Host;
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
@@ -56,4 +58,19 @@ pub(super) fn check_positions(partition: &Partition, image: &Image, id: TopicPar
             partition.fail("fork too high", format_args!("{position:?} goes on at {end}, but {last} is lost"));
         }
     }
+}
+
+/// Whether the log that a recovery has chosen, which ended at `end`, had missed the last epoch before that recovery.
+pub fn has_missed_an_epoch(survivor: Host, topic: &str, number: i32, end: Offset) -> bool {
+    let has_missed = |partition: &Partition| {
+        let known = partition.states.iter().filter_map(|(_, state)| state.unclean_epoch).max()?.0 - JUMP;
+        let last = (0..=known).rev().find(|epoch| partition.ending_at(LeaderEpoch(*epoch), end).is_some())?;
+        Some(last < known)
+    };
+    let mut is_found = false;
+    world::with_site(survivor, |site| {
+        let mut named = site.partitions.values().filter(|it| it.topic == topic && it.number == number);
+        is_found = named.any(|partition| has_missed(partition) == Some(true));
+    });
+    is_found
 }

@@ -39,5 +39,6 @@ mod transitions;
 mod world;
 
 pub use self::content::compare_at_rest;
+pub use self::forks::has_missed_an_epoch;
 pub use self::images::allow_unclean_election;
 pub use self::observer::{check_response, observe};

@@ -8,8 +8,9 @@ use crate::machine;
 use crate::run::within;
 use crate::workloads::hold;
 use crate::workloads::recovery::{Disaster, open_lost_partitions, recover, voters_of};
-use crate::{checks, report};
+use crate::{checks, inside, report};
 use chaos_checker::chance::Random;
+use highwater_ids::Offset;
 use highwater_metadata::group_partition::{OFFSETS_TOPIC, partition_for};
 use highwater_proto::admin::{PartitionVerdict, RecordsVerdict, RecoveryReport};
 use std::collections::BTreeSet;
@@ -47,6 +48,14 @@ pub async fn lose_and_recover(crossing: &Rc<Crossing>, chance: &mut Random) {
     let has_progress = is_whole(&offsets[partition_for(QUEUE, offsets.len() as i32) as usize]);
     ledger.finished_ends = starts;
     ledger.finished_ends.retain(|at, _| has_progress && is_whole(&verdicts(&report, QUEUE)[*at as usize]));
+    // Groups go back to the stored high watermark of such a log, because a later leader may have replaced its tail.
+    for verdict in verdicts(&report, QUEUE).iter().filter(|it| it.verdict() != RecordsVerdict::Complete) {
+        if inside::has_missed_an_epoch(disaster.survivors[0].host, QUEUE, verdict.partition, Offset(verdict.end))
+            && ledger.finished_ends.remove(&verdict.partition).is_some()
+        {
+            report::excuse("a recovered log has missed an epoch");
+        }
+    }
     // Release 0.5 stores no receipts for the letters that wait for their upload.
     let has_backup = crossing.features.has_tiered_letters && !begins_older(&crossing.run.plan);
     if !is_whole(&verdicts(&report, DEAD_LETTERS)[0]) && !has_backup {
