@@ -73,8 +73,9 @@ pub(crate) fn open(
     }
     // A full disk may have refused a new log start, and taken the epochs that begin there later on.
     let start = checkpoint.unwrap_or_default().log_start.max(files.bases[0]).max(compaction.gaps_end);
-    let is_whole = |epochs: &Epochs| epochs.entries().first().is_none_or(|(_, first)| *first <= start);
-    let (epochs, point) = (epochs.filter(is_whole), point.filter(|point| is_whole(&point.epochs)));
+    let is_whole = |epochs: &Epochs, end| epochs.entries().first().map_or(end, |(_, first)| *first) <= start;
+    let epochs = epochs.filter(|epochs| is_whole(epochs, checkpoint.unwrap_or_default().recovery_point));
+    let point = point.filter(|point| is_whole(&point.epochs, point.prefix.end));
     if clean
         && let (Some(checkpoint), Some(epochs)) = (checkpoint, epochs.clone())
         && let Some(opened) = recovery.trust_files(&files, checkpoint, epochs)?
