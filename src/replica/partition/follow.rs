@@ -276,8 +276,9 @@ fn drop_uncompared(
     asked: Offset,
     leader_start: Offset,
 ) -> Result<(), FollowError> {
-    // The leader of a tiered partition compares with the bucket.
-    if asked != leader_start || state.tier.is_some() || state.role.leader_log().is_some() {
+    // The leader of a tiered partition compares with the bucket, unless the records there are deleted too.
+    let is_compared = state.tier.as_ref().is_some_and(|tier| tier.deleted_end() < asked);
+    if asked != leader_start || is_compared || state.role.leader_log().is_some() {
         return Ok(());
     }
     let log = following(&mut state.log, &state.role, epoch)?;
