@@ -14,10 +14,11 @@ use highwater_metadata::raft::types::{RaftNodeId, decode_message, encode_message
 use highwater_platform::clock;
 use highwater_platform::stop::stopped;
 use highwater_platform::tls::grpc::ChannelPool;
-use highwater_proto::cluster::SubmitRequest;
 use highwater_proto::cluster::submit_answer::Outcome;
+use highwater_proto::cluster::{SubmitAttempt, SubmitRequest};
 use highwater_wire::grpc_error;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
@@ -72,6 +73,21 @@ fn after_committed_parts(error: SubmitError) -> SubmitError {
         }
         error @ (SubmitError::Timeout(_) | SubmitError::Unreachable(_) | SubmitError::Stopping) => error,
     }
+}
+
+/// Tells whether a late attempt of an intent could undo what an operator has changed since.
+fn may_undo_others(intent: &Intent) -> bool {
+    matches!(
+        intent,
+        Intent::SetConfigs { .. }
+            | Intent::ChangeAccess(_)
+            | Intent::SetDraining { .. }
+            | Intent::MoveAway { .. }
+            | Intent::EndHold(_)
+            | Intent::ChangeMirrors(_)
+            | Intent::Balance(_)
+            | Intent::ChangeBucket(_)
+    )
 }
 
 /// Tells whether an intent may run twice with the effect and the answer of running once.
@@ -154,6 +170,8 @@ struct Inner {
     urgent_pool: ChannelPool,
     clients_bytes: Arc<Pool>,
     stop: watch::Receiver<bool>,
+    /// Begins at the time in microseconds, so that it lies above the numbers of an earlier process.
+    next_submission: AtomicU64,
 }
 
 impl Channel {
@@ -167,8 +185,10 @@ impl Channel {
     ) -> Channel {
         let [clients_pool, urgent_pool] = [(); 2].map(|()| peers::pool(node.quorum.connector()));
         let clients_bytes = Pool::new(Share::Raft, CLIENT_BYTES_MAX);
-        let inner = Arc::new(Inner { node, controller, replicas, clients_pool, urgent_pool, clients_bytes, stop });
-        Channel { inner, runtime }
+        let next_submission = AtomicU64::new(clock::wall_ms().unsigned_abs() * 1_000);
+        let inner =
+            Inner { node, controller, replicas, clients_pool, urgent_pool, clients_bytes, stop, next_submission };
+        Channel { inner: Arc::new(inner), runtime }
     }
 
     fn start(&self, intent: Intent, lease: Lease, timeout: Duration) -> SubmitFuture<'_> {
@@ -250,14 +270,16 @@ impl Inner {
     ) -> Result<(RaftIndex, IntentAnswer), SubmitError> {
         let idempotent = is_idempotent(&intent);
         let mut leadership = self.node.quorum.leadership();
-        let mut maybe_took_effect = false;
+        let (submission, mut unknown) = (self.next_submission.fetch_add(1, Ordering::Relaxed), 0);
         loop {
-            leadership.borrow_and_update();
-            let attempt = match tokio::time::timeout(left(deadline), self.attempt(&intent)).await {
+            let term = leadership.borrow_and_update().term;
+            let mark = SubmitAttempt { node: self.node.me.node.0, submission, number: unknown, term };
+            let mark = may_undo_others(&intent).then_some(mark);
+            let attempt = match tokio::time::timeout(left(deadline), self.attempt(&intent, mark)).await {
                 Ok(attempt) => attempt,
                 Err(_) => return Err(SubmitError::Timeout(timeout)),
             };
-            maybe_took_effect |= matches!(attempt, Attempt::Unknown(_));
+            unknown += u32::from(matches!(attempt, Attempt::Unknown(_)));
             match next(attempt, idempotent) {
                 Next::Answer(index, answer) => {
                     // The intent is committed. If the deadline passes here the answer is still true, and only this
@@ -269,14 +291,14 @@ impl Inner {
                 Next::Retry => {}
             }
             if left(deadline).is_zero() {
-                return Err(if maybe_took_effect { SubmitError::Timeout(timeout) } else { SubmitError::NoController });
+                return Err(if unknown > 0 { SubmitError::Timeout(timeout) } else { SubmitError::NoController });
             }
             let wait = BACK_OFF.min(left(deadline));
             let _ = tokio::time::timeout(wait, leadership.changed()).await;
         }
     }
 
-    async fn attempt(&self, intent: &Intent) -> Attempt {
+    async fn attempt(&self, intent: &Intent, mark: Option<SubmitAttempt>) -> Attempt {
         let leadership = self.node.leadership();
         if leadership.is_controller {
             return match self.controller.handle(intent.clone()).await {
@@ -289,19 +311,27 @@ impl Inner {
             };
         }
         match self.node.leader() {
-            Some((leader, address)) if leader != self.node.me => self.attempt_remote(intent, leader, &address).await,
+            Some((leader, address)) if leader != self.node.me => {
+                self.attempt_remote(intent, mark, leader, &address).await
+            }
             _ => Attempt::NoEffect,
         }
     }
 
-    async fn attempt_remote(&self, intent: &Intent, leader: RaftNodeId, address: &str) -> Attempt {
+    async fn attempt_remote(
+        &self,
+        intent: &Intent,
+        attempt: Option<SubmitAttempt>,
+        leader: RaftNodeId,
+        address: &str,
+    ) -> Attempt {
         let pool = if is_of_clients(intent) { &self.clients_pool } else { &self.urgent_pool };
         let (mut client, intent) = match (peers::pooled_client(pool, address), encode_message(intent)) {
             (Ok(client), Ok(intent)) => (client, intent),
             (Err(status), _) => return Attempt::Refused(grpc_error::reason(&status)),
             (_, Err(error)) => return Attempt::Refused(error.to_string()),
         };
-        let request = SubmitRequest { cluster_id: self.node.cluster.text(), intent };
+        let request = SubmitRequest { cluster_id: self.node.cluster.text(), intent, attempt };
         let answer = tokio::select! {
             answer = client.submit(request) => answer,
             () = self.replaced(leader) => {

@@ -37,6 +37,7 @@ mod handover;
 mod health_facts;
 pub mod isolation;
 pub mod joining;
+mod late_attempts;
 mod log_ends;
 mod membership;
 pub mod node;

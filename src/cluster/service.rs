@@ -4,6 +4,7 @@ use super::admission;
 use super::agreement::{Agreement, Finding};
 use super::confirmation::has_applied;
 use super::format_guard::FormatGuard;
+use super::late_attempts::LateAttempts;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
@@ -37,6 +38,7 @@ pub(crate) struct ClusterService {
     format: FormatGuard,
     connections: AtomicU64,
     agreement: Arc<Mutex<Agreement>>,
+    late_attempts: Mutex<LateAttempts>,
 }
 
 impl ClusterService {
@@ -55,6 +57,7 @@ impl ClusterService {
             format,
             connections: AtomicU64::new(0),
             agreement: Arc::default(),
+            late_attempts: Mutex::default(),
         }
     }
 
@@ -216,7 +219,12 @@ impl cluster_server::Cluster for ClusterService {
         let request = request.into_inner();
         self.node.cluster.check(&request.cluster_id)?;
         let intent = decode_message(&request.intent).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let outcome = Some(self.submit_checked(intent).await);
+        let term = self.node.leadership().term;
+        let outcome = match request.attempt.is_some_and(|attempt| self.late_attempts.lock().is_late(attempt, term)) {
+            // A sender that still waits has only missed an election, and tries again.
+            true => Some(submit_answer::Outcome::NotController(self.node.not_controller())),
+            false => Some(self.submit_checked(intent).await),
+        };
         Ok(Response::new(SubmitAnswer { cluster_id: self.node.cluster.text(), outcome }))
     }
 
