@@ -10,7 +10,7 @@ use crate::event::Event;
 use crate::group_partition::has_fixed_partitions;
 use crate::image::mirrors::*;
 use crate::levels::Feature;
-use crate::mirror_change::{LeaderReport, ReversedTopic};
+use crate::mirror_change::{LeaderReport, ReversedTopic, TopicOrigin};
 use highwater_ids::*;
 use std::sync::Arc;
 
@@ -152,6 +152,13 @@ impl Change<'_> {
                 self.partitions_of(id).for_each(|partition| self.allow_cut(partition));
             }
             return Ok(());
+        }
+        // The controller checks this too, but the promotion may still have been on its way then.
+        let TopicOrigin { source_topic_id, source_epoch } = reversed.origin;
+        if self.image.allows(Feature::MirrorRejoin)
+            && self.image.mirrors.was_promoted_after(id, source_topic_id, source_epoch)
+        {
+            return refused(format!("topic '{name}' was promoted here while this command ran"));
         }
         let ends = &reversed.common_ends;
         if has_fixed_partitions(name) || ends.len() != topic.partitions.len() || ends.iter().any(|end| end.0 < 0) {

@@ -127,6 +127,21 @@ fn a_failover_opens_each_partition_as_its_leader_reports() {
 }
 
 #[test]
+fn a_reversal_that_is_committed_just_behind_a_failover_does_not_undo_it() {
+    let mut w = World::with_mirror();
+    w.applies(&Command::FinalizeFeature { name: crate::levels::LEVEL_FEATURE.into(), level: 6 });
+    w.changes(MirrorChange::BeginFailover { link: link(), topics: vec![] }).unwrap();
+    (0..2).for_each(|partition| w.changes(w.seal(partition, 3)).unwrap());
+    let reverse = |source_epoch| {
+        let (origin, common_ends) = (origin(source_epoch), vec![Offset(1); 2]);
+        let topic = ReversedTopic { topic: topic(), origin, common_ends, at_ms: 2 };
+        MirrorChange::Reverse { link: link(), topic, cuts_tail: true }
+    };
+    assert!(w.changes(reverse(7)).is_err() && w.mirror().is_promoted());
+    assert_eq!(w.changes(reverse(200_010)), Ok(()), "the other cluster has taken over since");
+}
+
+#[test]
 fn only_a_partition_that_is_still_stopped_rejoins_its_source() {
     let mut w = World::with_mirror();
     let partition = TopicPartition::new(topic(), 1);
