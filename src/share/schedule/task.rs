@@ -98,7 +98,7 @@ impl Task {
         let (mut series, mut batch, mut pauses) = (Series::default(), None, FAILURE_BACKOFF);
         let (mut stepped_at, mut caught_up_at, mut tended_at, mut trimmed_at) =
             (None, clock::now(), None, clock::now());
-        let mut repetition = None;
+        let (mut repetition, mut may_lack_steps) = (None, self.may_lack_steps(&scheduler));
         loop {
             let began = clock::now();
             watcher.take();
@@ -141,7 +141,9 @@ impl Task {
                 if let Some((Planned { offsets, taken, batch: records }, ((target, _), _))) = planned.zip(planning) {
                     // The request is a second copy.
                     memory.resize(2 * records.size() + CONNECTION_BYTES);
-                    scheduler.transfer = Some(series.next(scheduler.transfer.as_ref(), target, offsets));
+                    let needs_new_id = std::mem::take(&mut may_lack_steps);
+                    let last = scheduler.transfer.as_ref().filter(|_| !needs_new_id);
+                    scheduler.transfer = Some(series.next(last, target, offsets));
                     self.store_step(&mut scheduler, taken).await?;
                     batch = Some((records, memory));
                 }
@@ -235,6 +237,14 @@ impl Task {
         let config = ConfigLayers::new(&image.configs, &node.kafka, node.node_id).topic_config(&target.name);
         let partition = own.partition % i32::try_from(target.partitions.len().max(1)).unwrap_or(i32::MAX);
         Ok((TopicPartition::new(target.id, partition), (config.max_message_bytes as usize).min(BATCH_BYTES_MAX)))
+    }
+
+    /// Whether a fork lies behind the journal's last entry. A mirror may still have the lost steps, and repeats them after
+    /// a failover. Its target would drop them if it had later sequences of the same producer.
+    fn may_lack_steps(&self, scheduler: &Scheduler) -> bool {
+        let fork = self.shared.peers.image().partition(self.source.id).and_then(|state| state.unclean_epoch);
+        let before = fork.and_then(|fork| self.source.end_before_epoch(self.epoch, fork));
+        before.zip(scheduler.last_entry).is_some_and(|((_, end), entry)| entry < end)
     }
 
     /// Sends the step under way. The inner error is the target's, and the step stays under way.
