@@ -70,7 +70,10 @@ impl Coordinators {
         let (producer, epoch) = (marker.header.producer_id, marker.header.producer_epoch.0);
         let state = if marker.marker() == Some(Outcome::Commit) { State::PrepareCommit } else { State::PrepareAbort };
         let is_ours = self.ids.values().any(|known| known.producer == producer);
-        if is_ours && !self.has_had(producer.0, epoch..=epoch, state) {
+        // A failover aborts the copied transactions, and a producer of this cluster may have begun one before a reversal.
+        let seal = partitions.get(&id).and_then(|partition| partition.seal).filter(|_| state == State::PrepareAbort);
+        let is_copied = seal.zip(marker.ended_transaction()).is_some_and(|(seal, first)| first < seal.end);
+        if is_ours && !is_copied && !self.has_had(producer.0, epoch..=epoch, state) {
             let why = format!("{marker} has {state:?} of producer {producer} in epoch {epoch}, which is not committed");
             fail_without_fork(partitions, id, why);
         }
