@@ -154,6 +154,44 @@ fn a_schedule_that_follows_its_recovered_source_keeps_its_pause() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn a_failover_delivers_the_scheduled_records_that_the_source_had_lost() {
+    let (east, west) = (Site::start("links-steps-east", 3), Site::start("links-steps-west", 1));
+    let wait_job = |site: &Site, job: &str| {
+        site.wait_for(&format!("highwater consume jobs --from-beginning --until-end | grep {job}"));
+    };
+    let deliver = |job: &str| {
+        east.run(&format!("echo {job} | highwater produce later"));
+        wait_job(&east, job);
+    };
+    east.run(CREATE_SCHEDULE);
+    link(&west, &east);
+    let journal_end = || east.wait_for(r#"highwater topic describe later -o json | grep -o '"log_end": *[0-9]*'"#);
+    deliver("common");
+    east.wait_for("highwater consume later --from-beginning --until-end | wc -l | grep -w 0");
+    east.wait_whole();
+    let common_end = journal_end();
+    east.cluster.stop(1);
+    deliver("lost");
+    // This entry says that the step before it is done.
+    deliver("also");
+    east.run("echo pending | highwater produce later --delay 1d");
+    west.wait_for("highwater consume later --from-beginning --until-end | grep pending");
+    recover_from_first_node(&east);
+    // One leader writes the first entry after the fork, and another one the first step.
+    wait_for("the journal grows", DEADLINE, || (journal_end() != common_end).then_some(()));
+    east.cluster.stop(1);
+    east.cluster.start_node(1);
+    deliver("next");
+    // West keeps the lost steps, but not their deliveries.
+    west.wait_for("highwater mirror reverse l jobs --cut-tail");
+    wait_job(&west, "next");
+    west.run("highwater mirror failover l --yes; echo last | highwater produce later");
+    wait_job(&west, "last");
+    assert_eq!(west.run("highwater consume jobs --from-beginning --until-end"), "common\nnext\nlost\nalso\nlast\n");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_link_copies_no_offset_from_a_source_that_has_forked() {
     let (east, west) = (Site::start("links-offsets-east", 3), Site::start("links-offsets-west", 1));
     leave_first_node_behind(&east, &west, &east);

@@ -74,6 +74,14 @@ impl Output {
         });
     }
 
+    /// Whether the next step needs a new producer id, because `schedule` has forked. A mirror may still have the lost
+    /// steps, and repeats them after a failover. Its target would drop them if it had later sequences of their producer.
+    pub(super) fn take_new_fork(&mut self, schedule: TopicPartition, image: &Image) -> bool {
+        let fork = image.partition(schedule).and_then(|state| state.unclean_epoch);
+        let fork = fork.filter(|_| image.allows(Feature::JobPositions));
+        fork.is_some_and(|fork| self.stored.id_fork.replace(fork.0) != Some(fork.0))
+    }
+
     /// Notes the target of the step after `last_entry`.
     pub(super) fn aim_at(&mut self, target: TopicPartition, last_entry: Option<Offset>, image: &Image) {
         let (stored, last) = (&mut self.stored, self.target.replace(target));

@@ -98,7 +98,7 @@ impl Task {
         let (mut series, mut batch, mut pauses) = (Series::default(), None, FAILURE_BACKOFF);
         let (mut stepped_at, mut caught_up_at, mut tended_at, mut trimmed_at) =
             (None, clock::now(), None, clock::now());
-        let (mut repetition, mut may_lack_steps) = (None, self.may_lack_steps(&scheduler));
+        let mut repetition = None;
         loop {
             let began = clock::now();
             watcher.take();
@@ -141,9 +141,7 @@ impl Task {
                 if let Some((Planned { offsets, taken, batch: records }, ((target, _), _))) = planned.zip(planning) {
                     // The request is a second copy.
                     memory.resize(2 * records.size() + CONNECTION_BYTES);
-                    let needs_new_id = std::mem::take(&mut may_lack_steps);
-                    let last = scheduler.transfer.as_ref().filter(|_| !needs_new_id);
-                    scheduler.transfer = Some(series.next(last, target, offsets));
+                    self.begin_step(&mut scheduler, &mut series, target, offsets);
                     self.store_step(&mut scheduler, taken).await?;
                     batch = Some((records, memory));
                 }
@@ -239,12 +237,11 @@ impl Task {
         Ok((TopicPartition::new(target.id, partition), (config.max_message_bytes as usize).min(BATCH_BYTES_MAX)))
     }
 
-    /// Whether a fork lies behind the journal's last entry. A mirror may still have the lost steps, and repeats them after
-    /// a failover. Its target would drop them if it had later sequences of the same producer.
-    fn may_lack_steps(&self, scheduler: &Scheduler) -> bool {
-        let fork = self.shared.peers.image().partition(self.source.id).and_then(|state| state.unclean_epoch);
-        let before = fork.and_then(|fork| self.source.end_before_epoch(self.epoch, fork));
-        before.zip(scheduler.last_entry).is_some_and(|((_, end), entry)| entry < end)
+    /// Makes these records the step under way. The caller must store it, or else drop the scheduler.
+    fn begin_step(&self, scheduler: &mut Scheduler, series: &mut Series, target: TopicPartition, offsets: Vec<Offset>) {
+        let has_forked = scheduler.output.take_new_fork(self.source.id, &self.shared.peers.image());
+        let last = scheduler.transfer.as_ref().filter(|_| !has_forked);
+        scheduler.transfer = Some(series.next(last, target, offsets));
     }
 
     /// Sends the step under way. The inner error is the target's, and the step stays under way.
@@ -259,20 +256,20 @@ impl Task {
             return Ok(Ok(()));
         }
         let (Some(step), count) = (&mut scheduler.transfer, records.len()) else { return Ok(Ok(())) };
-        let last = match transfer::goes_to(step, target.topic) {
-            false => Some(&*step),
-            true => match series.send(&self.shared.peers, step, records).await {
+        let offsets = transfer::offsets_of(step);
+        if transfer::goes_to(step, target.topic) {
+            match series.send(&self.shared.peers, step, records).await {
                 Ok(landed) => {
                     scheduler.output.note_sent(step, landed, count);
                     step.offsets.clear();
                     self.shared.delivered.fetch_add(count as u64, Relaxed);
                     return Ok(Ok(()));
                 }
-                Err(SendError::Overtaken) => None,
+                Err(SendError::Overtaken) => scheduler.transfer = None,
                 Err(error) => return Ok(Err(format!("cannot append to the schedule's target: {error}"))),
-            },
-        };
-        *step = series.next(last, target, transfer::offsets_of(step));
+            }
+        }
+        self.begin_step(scheduler, series, target, offsets);
         self.store_step(scheduler, BTreeMap::new()).await.map(Ok)
     }
 
