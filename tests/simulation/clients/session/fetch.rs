@@ -9,6 +9,7 @@ use crate::machine::{self, disk};
 use crate::report;
 use futures::FutureExt;
 use highwater_client::messages::{FETCH_BY_ID, fetch_topic};
+use highwater_platform::simulated;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
@@ -18,8 +19,10 @@ use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const LONG_WAIT_MS: i32 = 400;
-/// A broker that is short of memory may call a response full from this size on.
-const FULL_BYTES_MIN: usize = 2_048;
+/// Larger responses are not checked for news.
+const CHECKED_BYTES_MAX: usize = 2_048;
+/// The smallest broker calls a response full from this size on when its tables are full, unless its buffers are divided.
+const FULL_BYTES_MIN: usize = 64 << 10;
 
 /// The ends that ListOffsets has told, by the places of their partitions.
 type KnownEnds = BTreeMap<usize, i64>;
@@ -58,7 +61,8 @@ impl SessionReader {
             }
         }
         // A response that is full leaves the other partitions to the next one.
-        if bytes < FULL_BYTES_MIN.min(request.max_bytes as usize) {
+        let full_bytes = FULL_BYTES_MIN / simulated::limit("buffer divisor", 1) as usize;
+        if bytes < full_bytes.min(request.max_bytes as usize).min(CHECKED_BYTES_MAX) {
             self.subscriptions.iter().for_each(|(place, it)| it.check_news(known_ends.get(place).copied()));
         }
         Ok(())
