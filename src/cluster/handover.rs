@@ -1,4 +1,4 @@
-//! Hands the leadership over when the controller has lost its vote.
+//! Hands the leadership over when the controller has lost its vote, or its disk is far slower than the other voters'.
 //!
 //! openraft 0.9 has no leader transfer, and a leader that became a learner leads on for ever. A voter that hears a
 //! leader refuses its vote to others, but not once it has campaigned itself. So the remaining voters are asked to
@@ -10,6 +10,7 @@
 
 use super::node::ClusterMember;
 use highwater_client::peers;
+use highwater_ids::RaftIndex;
 use highwater_metadata::quorum::status::{QuorumMember, QuorumStatus};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::rules::is_reachable;
@@ -18,51 +19,88 @@ use highwater_wire::grpc_error;
 use std::time::Duration;
 
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(800);
+/// The controller's disk is slow if a flush takes this long, and this many times as long as a write of other voters.
+const SLOW_FLUSH_MIN: Duration = Duration::from_millis(100);
+const SLOW_FACTOR: u32 = 10;
+/// Looks in a row that must find the disk slow, so that one stall moves nothing.
+const SLOW_LOOKS_MIN: u32 = 5;
 
-/// Returns the voters to ask, in order; empty while this node votes. Voters that lack a part of the log are left out,
-/// because they would only raise the term.
-fn candidates(status: &QuorumStatus, me: RaftNodeId) -> Vec<&QuorumMember> {
-    if status.members.iter().any(|m| m.voter && m.node == me) {
-        return Vec::new();
+pub(crate) struct Handover {
+    heeds_slow_disk: bool,
+    /// The term of the last look, and its looks in a row that found the disk slow.
+    slow_looks: (u64, u32),
+}
+
+impl Handover {
+    pub(crate) fn new(heeds_slow_disk: bool) -> Handover {
+        Handover { heeds_slow_disk, slow_looks: (0, 0) }
     }
-    let holds_all = |m: &&QuorumMember| m.matched.is_some_and(|at| at >= status.last_log_index);
-    let mut found: Vec<_> = status.members.iter().filter(|m| m.voter && is_reachable(m)).filter(holds_all).collect();
+
+    /// Asks other voters to elect a leader, if this controller should not lead. Returns whether it did so. If that fails
+    /// this node leads on, and tries again at a later look.
+    pub(crate) async fn look(&mut self, node: &ClusterMember) -> bool {
+        let status = node.quorum.status();
+        let (candidates, reason) = self.candidates(&status, node.me);
+        for candidate in &candidates {
+            ask_to_campaign(node, candidate, status.leadership.term, reason).await;
+        }
+        !candidates.is_empty()
+    }
+
+    /// Returns the voters to ask, in order, and the reason.
+    fn candidates<'a>(&mut self, status: &'a QuorumStatus, me: RaftNodeId) -> (Vec<&'a QuorumMember>, &'static str) {
+        let Some(own) = status.members.iter().find(|m| m.voter && m.node == me) else {
+            // Voters that lack a part of the log would only raise the term.
+            return (voters_that_hold(status, status.last_log_index), "has lost its vote");
+        };
+        let (faster, term) = (far_faster_majority(status, own), status.leadership.term);
+        let before = if self.slow_looks.0 == term { self.slow_looks.1 } else { 0 };
+        let looks = if self.heeds_slow_disk && !faster.is_empty() { before + 1 } else { 0 };
+        self.slow_looks = (term, looks % SLOW_LOOKS_MIN);
+        (if looks == SLOW_LOOKS_MIN { faster } else { Vec::new() }, "has a far slower disk")
+    }
+}
+
+fn voters_that_hold(status: &QuorumStatus, index: RaftIndex) -> Vec<&QuorumMember> {
+    let mut found: Vec<_> =
+        status.members.iter().filter(|m| m.voter && is_reachable(m) && m.matched >= Some(index)).collect();
     found.sort_by_key(|m| m.node);
     found
 }
 
-/// Asks the other voters to elect a leader, if this node is the controller and has lost its vote. Returns whether it
-/// did so. If that fails this node leads on, and tries again at the next look.
-pub(crate) async fn hand_over(node: &ClusterMember) -> bool {
-    let status = node.quorum.status();
-    let candidates = candidates(&status, node.me);
-    for candidate in &candidates {
-        let request = CampaignRequest { cluster_id: node.cluster.text(), term: status.leadership.term };
-        let asked = async {
-            let mut client = peers::client(node.quorum.connector(), &candidate.address)?;
-            client.campaign(request).await
-        };
-        match tokio::time::timeout(CAMPAIGN_TIMEOUT, asked).await {
-            Ok(Ok(_)) => logging::info!(voter = %candidate.node,
-                "asked another voter to lead, because this controller has lost its vote"),
-            Ok(Err(status)) => {
-                logging::warn!(voter = %candidate.node, error = grpc_error::reason(&status),
-                    "cannot hand the leadership to another voter")
-            }
-            Err(_) => logging::warn!(voter = %candidate.node,
-                "cannot hand the leadership to another voter: it does not answer"),
+/// Returns the voters that write far faster than the leader, if they can elect and commit without it. They need not
+/// have its last entries, because a busy leader is always ahead.
+fn far_faster_majority<'a>(status: &'a QuorumStatus, leader: &QuorumMember) -> Vec<&'a QuorumMember> {
+    let own_time = leader.write_time.unwrap_or_default();
+    let mut faster = voters_that_hold(status, status.committed);
+    faster.retain(|m| m.write_time.is_some_and(|time| own_time >= SLOW_FLUSH_MIN.max(time * SLOW_FACTOR)));
+    if faster.len() > status.members.iter().filter(|m| m.voter).count() / 2 { faster } else { Vec::new() }
+}
+
+async fn ask_to_campaign(node: &ClusterMember, candidate: &QuorumMember, term: u64, reason: &str) {
+    let request = CampaignRequest { cluster_id: node.cluster.text(), term };
+    let asked = async {
+        let mut client = peers::client(node.quorum.connector(), &candidate.address)?;
+        client.campaign(request).await
+    };
+    match tokio::time::timeout(CAMPAIGN_TIMEOUT, asked).await {
+        Ok(Ok(_)) => logging::info!(voter = %candidate.node,
+            "asked another voter to lead, because this controller {reason}"),
+        Ok(Err(status)) => {
+            logging::warn!(voter = %candidate.node, error = grpc_error::reason(&status),
+                "cannot hand the leadership to another voter")
         }
+        Err(_) => logging::warn!(voter = %candidate.node,
+            "cannot hand the leadership to another voter: it does not answer"),
     }
-    !candidates.is_empty()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use highwater_ids::RaftIndex;
 
     #[test]
-    fn only_a_leader_without_a_vote_hands_over_and_the_highest_id_campaigns_last() {
+    fn a_leader_without_a_vote_hands_over_and_the_highest_id_campaigns_last() {
         let member = |n: u64, voter, matched| QuorumMember {
             node: RaftNodeId::from(n),
             voter,
@@ -74,11 +112,45 @@ mod tests {
         status.members =
             vec![member(4, true, 9), member(1, false, 9), member(3, true, 8), member(2, true, 9), member(5, false, 9)];
         let asked = |status: &QuorumStatus, me: u64| {
-            candidates(status, RaftNodeId::from(me)).iter().map(|m| m.node.node.0).collect::<Vec<_>>()
+            Handover::new(true)
+                .candidates(status, RaftNodeId::from(me))
+                .0
+                .iter()
+                .map(|m| m.node.node.0)
+                .collect::<Vec<_>>()
         };
         assert_eq!(asked(&status, 1), [2, 4], "3 lacks an entry, 5 has no vote");
         assert!(asked(&status, 4).is_empty(), "it votes: nothing to hand over");
         status.members[0].heard = None;
         assert_eq!(asked(&status, 1), [2]);
+    }
+
+    #[test]
+    fn a_slow_leader_hands_over_only_if_that_lasts_and_a_majority_is_far_faster() {
+        // Returns the looks that hand over. Each look has the write times of the voters, the leader's first.
+        let handovers = |is_enabled, looks: &[&[u64]]| {
+            let mut handover = Handover::new(is_enabled);
+            let hands_over = |look: &usize| {
+                let members = (1..).zip(looks[*look]).map(|(n, ms)| QuorumMember {
+                    node: RaftNodeId::from(n),
+                    voter: true,
+                    matched: Some(RaftIndex(0)),
+                    heard: Some(Duration::ZERO),
+                    write_time: Some(Duration::from_millis(*ms)),
+                    ..Default::default()
+                });
+                let status = QuorumStatus { members: members.collect(), ..Default::default() };
+                !handover.candidates(&status, RaftNodeId::from(1)).0.is_empty()
+            };
+            Vec::from_iter((0..looks.len()).filter(hands_over))
+        };
+        let (slow, well): (&[u64], &[u64]) = (&[300, 2, 30], &[2, 2, 2]);
+        assert_eq!(handovers(true, &[slow; 11]), [4, 9]);
+        assert_eq!(handovers(true, &[&[300, 2, 300, 2, 2][..]; 5]), [4]);
+        assert!(handovers(false, &[slow; 11]).is_empty());
+        assert!(handovers(true, &[slow, slow, slow, slow, well, slow]).is_empty());
+        for times in [&[300, 2, 31][..], &[99, 1, 1], &[300, 1], &[300]] {
+            assert!(handovers(true, &[times; 5]).is_empty(), "{times:?}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Maintains the members of the metadata quorum while this node is the controller: finishes changes of the voters,
 //! removes learners that are gone, and gives a wiped controller its vote back.
 
-use super::handover;
+use super::handover::Handover;
 use super::node::ClusterMember;
 use super::recovery::votes;
 use highwater_client::peers::{self, is_from};
@@ -24,7 +24,7 @@ const LOOKS_IN_A_ROW: u32 = 3;
 pub(crate) const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A_ROW);
 
 /// Maintains the membership while this node is the controller. Finishes a change that an earlier controller began,
-/// hands over if this node has lost its vote, and gives the vote of a wiped controller to its new folder once that has
+/// hands over if this node should not lead, and gives the vote of a wiped controller to its new folder once that has
 /// caught up.
 ///
 /// The controller may move a vote without the operator, for these reasons:
@@ -35,7 +35,7 @@ pub(crate) const REPLACED_AFTER: Duration = LOOK_EVERY.saturating_mul(LOOKS_IN_A
 /// - The new folder never voted before, so no vote is given twice.
 /// - The old folder counts as gone only while its node answers with the new one, and nothing answers with the old one.
 ///   If it comes back, it is a learner and has no vote.
-pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run(node: ClusterMember, mut handover: Handover, mut stop: watch::Receiver<bool>) {
     let mut seen = BTreeMap::<(RaftNodeId, RaftNodeId, bool), u32>::new();
     let mut half_way = None;
     let mut tick = tokio::time::interval(LOOK_EVERY);
@@ -57,7 +57,7 @@ pub(crate) async fn run(node: ClusterMember, mut stop: watch::Receiver<bool>) {
             }
             continue;
         }
-        if handover::hand_over(&node).await {
+        if handover.look(&node).await {
             continue;
         }
         votes::restore(&node).await;

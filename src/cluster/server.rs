@@ -1,5 +1,6 @@
 //! The cluster port: Raft, the cluster service and the recovery service on one listener, and the tasks behind them.
 
+use super::handover::Handover;
 use super::membership;
 use super::recovery::recoverer::Recoverer;
 use super::recovery::service::RecoveryService;
@@ -7,6 +8,7 @@ use super::service::ClusterService;
 use super::sessions::Sessions;
 use futures::StreamExt;
 use highwater_client::peers::CALL_BYTES_MAX;
+use highwater_config::storage::LEADER_HANDOVER_ENABLE;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
 use highwater_metadata::raft::server::RaftService;
@@ -65,7 +67,8 @@ pub fn start(
     let address = listener.local_addr()?;
     let (node, replicas, format) = (recoverer.node.clone(), recoverer.replicas.clone(), recoverer.format.clone());
     let sessions = Sessions::start(node.clone(), controller.clone(), timing, stop.clone());
-    tokio::spawn(membership::run(node.clone(), stop.clone()));
+    let handover = Handover::new(controller.config.kafka.get(LEADER_HANDOVER_ENABLE));
+    tokio::spawn(membership::run(node.clone(), handover, stop.clone()));
     let elections = controller.clone();
     let elections_stop = stop.clone();
     tokio::spawn(async move { elections.run_elections(elections_stop).await });

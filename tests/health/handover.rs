@@ -127,6 +127,28 @@ fn a_broker_with_a_far_slower_disk_hands_its_leaderships_over() {
 }
 
 #[test]
+fn a_controller_with_a_far_slower_disk_gives_up_its_role() {
+    let mut powered = PowerCutCluster::new("slow-controller", 3);
+    powered.start_all(Under::Shim);
+    powered.create_topic("t", 1);
+    let slow = json(&powered.cluster, 1, "quorum describe")["leader"].as_u64().unwrap() as u16;
+    // The other voters would take a longer sync for silence.
+    powered.set_faults(slow, &[Fault::SlowSync { below: powered.data(slow).join("metadata"), ms: 300 }]);
+    let mut changes = 1_000_000..;
+    wait_for("the controller asks another voter to lead", DEADLINE, || {
+        let change = format!("retention.ms={}", changes.next().unwrap());
+        powered.cluster.cli(1, &["topic", "config", "set", "t", &change]);
+        powered.cluster.log(slow).contains("this controller has a far slower disk").then_some(())
+    });
+    wait_for("another voter leads", DEADLINE, || {
+        let is_changed = powered.cluster.cli(slow, &["topic", "config", "set", "t", "retention.ms=-1"]).ok();
+        let described = powered.cluster.cli(slow, &["quorum", "describe", "-o", "json"]).stdout();
+        let leader = serde_json::from_str::<serde_json::Value>(&described).ok()?["leader"].as_u64()?;
+        (is_changed && leader != u64::from(slow)).then_some(())
+    });
+}
+
+#[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn a_broker_that_keeps_crashing_is_named_and_leads_only_after_it_has_stayed_up() {
     let cluster = Cluster::start("crash-loop", 3, &[]);

@@ -36,11 +36,13 @@ impl Quorum {
             }
             if *node == self.core.me {
                 (member.matched, member.heard, member.caught_up) = (last, Some(Duration::ZERO), Some(Duration::ZERO));
+                member.write_time = Some(self.core.failover.flush_delay());
                 return member;
             }
             let ages = self.core.contacts.ages(*node, now);
             member.matched = matched(node);
             member.heard = ages.heard;
+            member.write_time = self.core.contacts.append_time(*node);
             // A member that has the whole log now had it when it last answered.
             member.caught_up =
                 if member.matched.is_some() && member.matched >= last { ages.heard } else { ages.caught_up };

@@ -41,12 +41,14 @@ pub struct QuorumMember {
     pub node: RaftNodeId,
     pub address: String,
     pub voter: bool,
-    /// The end of the member's log. Only the leader knows this field and the next two.
+    /// The end of the member's log. Only the leader knows this field and the next three.
     pub matched: Option<RaftIndex>,
     /// How long ago the member last answered the leader.
     pub heard: Option<Duration>,
     /// How long ago the member last held all of the leader's log.
     pub caught_up: Option<Duration>,
+    /// How long the member has lately taken to store entries, with the round trip. An idle leader's own time is zero.
+    pub write_time: Option<Duration>,
 }
 
 /// The first of the two steps that change the voters. Until the second step, every entry needs a majority of the old

@@ -160,9 +160,11 @@ impl Caller {
             let answer = caller.send(Method::Append, payload, times).await;
             if answer.is_ok() {
                 caller.transport.contacts.heard(caller.target, asked);
+                let took = clock::now().saturating_duration_since(asked);
                 if is_heartbeat {
-                    let took = clock::now().saturating_duration_since(asked);
                     caller.transport.round_trips.record(caller.target, took);
+                } else if matches!(answer, Ok(AppendEntriesResponse::Success)) {
+                    caller.transport.contacts.note_append(caller.target, took);
                 }
             }
             answer

@@ -1,6 +1,7 @@
 //! When this leader sent each peer the request that the peer last answered. openraft 0.9 tells how far a peer's log is,
 //! but not when the peer said so.
 
+use super::flush_time::recent_after;
 use super::types::RaftNodeId;
 use highwater_budget::{Share, pool};
 use highwater_ids::BrokerId;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 struct Contact {
     heard_at: Instant,
     caught_up_at: Option<Instant>,
+    append_time: Option<Duration>,
     /// `None` for a release before 0.6.
     limits: Option<MemoryLimits>,
 }
@@ -53,7 +55,8 @@ impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
     pub(crate) fn heard(&self, peer: RaftNodeId, asked: Instant) {
         let mut peers = self.peers.lock();
-        let contact = peers.entry(peer).or_insert(Contact { heard_at: asked, caught_up_at: None, limits: None });
+        let new = Contact { heard_at: asked, caught_up_at: None, append_time: None, limits: None };
+        let contact = peers.entry(peer).or_insert(new);
         contact.heard_at = contact.heard_at.max(asked);
     }
 
@@ -62,6 +65,17 @@ impl Contacts {
         if let Some(contact) = self.peers.lock().get_mut(&peer) {
             contact.caught_up_at = Some(contact.heard_at);
         }
+    }
+
+    /// Notes how long the peer took to store entries and to say so.
+    pub(crate) fn note_append(&self, peer: RaftNodeId, took: Duration) {
+        if let Some(contact) = self.peers.lock().get_mut(&peer) {
+            contact.append_time = Some(recent_after(contact.append_time.unwrap_or_default(), took));
+        }
+    }
+
+    pub(crate) fn append_time(&self, peer: RaftNodeId) -> Option<Duration> {
+        self.peers.lock().get(&peer)?.append_time
     }
 
     pub(crate) fn note_limits(&self, peer: RaftNodeId, limits: Option<MemoryLimits>) {

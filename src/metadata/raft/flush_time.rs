@@ -18,11 +18,15 @@ pub(crate) struct FlushTime {
 
 #[derive(Debug, Default)]
 struct Flushes {
-    /// The recent flush time. It rises at once, and falls halfway to the new time with each flush.
     recent: Duration,
     /// When the flush under way began.
     began: Option<Instant>,
     ended: Option<Instant>,
+}
+
+/// A recent time rises at once, and falls halfway to each new one.
+pub(super) fn recent_after(recent: Duration, took: Duration) -> Duration {
+    took.max((recent + took) / 2)
 }
 
 impl FlushTime {
@@ -52,7 +56,7 @@ impl Flushes {
     fn ends(&mut self, now: Instant) {
         if let Some(began) = self.began.take() {
             let took = now.saturating_duration_since(began);
-            self.recent = took.max((self.recent + took) / 2);
+            self.recent = recent_after(self.recent, took);
             self.ended = Some(now);
         }
     }

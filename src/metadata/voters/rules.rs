@@ -179,7 +179,15 @@ mod tests {
     fn member(node: RaftNodeId, voter: bool, matched: u64, heard_ms: Option<u64>) -> QuorumMember {
         let address = format!("node-{}:9093", node.node);
         let heard = heard_ms.map(Duration::from_millis);
-        QuorumMember { node, address, voter, matched: Some(RaftIndex(matched)), heard, caught_up: heard }
+        QuorumMember {
+            node,
+            address,
+            voter,
+            matched: Some(RaftIndex(matched)),
+            heard,
+            caught_up: heard,
+            write_time: None,
+        }
     }
 
     /// Voters 1 to 3, all well; the log ends at 1,000.
