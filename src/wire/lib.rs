@@ -10,8 +10,8 @@
 //! codec and layout for the messages and versions that `kafka-protocol` lacks, such as those in `share` and `streams`.
 //!
 //! The responses that the crate `client` reads pass `frame`, `codec` and `guard` in the same way.
-//! `compaction` has the tagged fields by which brokers agree on deletions, `markers` those of transactions, and
-//! `mirror_origin` that of a link's reversal.
+//! `compaction` has the tagged fields by which brokers agree on deletions, `markers` those of transactions,
+//! `mirror_origin` that of a link's reversal, and `forks` that of a source's losses.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -21,6 +21,7 @@ pub mod compaction;
 pub mod dead_letters;
 pub mod embedded;
 pub mod error_code;
+pub mod forks;
 pub mod frame;
 pub mod grpc_error;
 pub mod guard;

@@ -192,6 +192,48 @@ fn a_failover_delivers_the_scheduled_records_that_the_source_had_lost() {
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn a_copied_schedule_keeps_the_records_that_its_source_has_lost_and_trimmed_over() {
+    let (east, west) = (Site::start("links-trimmed-east", 3), Site::start("links-trimmed-west", 1));
+    let pending = "highwater consume later --from-beginning --until-end";
+    let overtake = |last: &str| {
+        west.cluster.stop(1);
+        east.run(&format!("(seq 20; echo {last}) | highwater produce later"));
+        east.wait_for(&format!("{pending} | wc -l | grep -w 0"));
+        west.cluster.start_node(1);
+        west.wait_for(&format!("highwater consume jobs --from-beginning --until-end | grep {last}"));
+    };
+    let send = |job: &str| {
+        east.run(&format!("echo {job} | highwater produce later --delay 1d"));
+        west.wait_for(&format!("{pending} | grep {job}"));
+    };
+    east.run(CREATE_SCHEDULE);
+    link(&west, &east);
+    east.wait_whole();
+    east.cluster.stop(1);
+    send("lost");
+    west.run("highwater mirror pause l");
+    recover_from_first_node(&east);
+    east.run("highwater cluster hold release --yes; seq 20 | highwater produce later");
+    east.wait_for(&format!("{pending} | wc -l | grep -w 0"));
+    for _ in 0..2 {
+        west.run("highwater mirror resume l");
+        wait_status(&west.cluster, "l", "the schedule stops", |status| {
+            named(&status["topics"], "later").to_string().contains("the source was truncated")
+        });
+        assert_refused(&mirror(&west.cluster, &["reverse", "l"]), "never got");
+        assert_eq!(west.run(pending), "lost\n");
+    }
+    west.run("highwater mirror reverse l --cut-tail");
+
+    // A fork that the copy has passed stops no later skip.
+    east.run("echo passed | highwater produce later");
+    wait_status(&west.cluster, "l", "the copy has passed the fork", |status| copied(status, "later") > 23);
+    overtake("skipped");
+    send("next");
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_link_copies_no_offset_from_a_source_that_has_forked() {
     let (east, west) = (Site::start("links-offsets-east", 3), Site::start("links-offsets-west", 1));
     leave_first_node_behind(&east, &west, &east);

@@ -6,7 +6,7 @@
 use super::context::{CopyContext, RESPONSE_BYTES_MAX, RESPONSE_COPIES};
 use super::copy::PartitionCopy;
 use super::meter::{Contact, ReadReplica};
-use super::receive::Step;
+use super::receive::{SourceLog, Step};
 use crate::source::client::{Source, Target};
 use crate::source::connection::FETCH_VERSIONS;
 use crate::source::error::SourceError;
@@ -220,8 +220,21 @@ impl Fetcher {
                 self.retry(one.copy.id, &SourceError::Unsettled(one.copy.topic.to_string()));
             }
         }
-        self.follow_all(found, move |context, (one, start, end)| {
-            (one.copy.id, one.copy.locate(context, one.source_epoch, start..end, confirms))
+        let mut located = Vec::new();
+        for (one, start, end) in found {
+            let asked =
+                LedPartition { topic: &one.copy.topic, partition: one.copy.id.partition, epoch: one.source_epoch };
+            let forks = match one.copy.needs_forks(&self.context, start) {
+                true => self.source.forks(leader, &asked).await.map(Some),
+                false => Ok(None),
+            };
+            match forks {
+                Ok(forks) => located.push((one, SourceLog { offsets: start..end, forks, is_confirmed: confirms })),
+                Err(error) => self.retry(one.copy.id, &error),
+            }
+        }
+        self.follow_all(located, move |context, (one, log)| {
+            (one.copy.id, one.copy.locate(context, one.source_epoch, log))
         })
         .await;
     }

@@ -4,6 +4,7 @@
 use super::batches;
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
+use super::journal;
 use crate::source::error::SourceError;
 use crate::source::offsets::OFFSET_MAX;
 use highwater_ids::*;
@@ -18,6 +19,7 @@ use highwater_records::validate::ValidBatches;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::status::PartitionStatus;
+use highwater_wire::forks::ForkRow;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use std::ops::Range;
 use std::time::Duration;
@@ -43,6 +45,15 @@ pub(crate) enum Step {
     Confirm,
 }
 
+/// The source's log, as its leader has described it.
+pub(super) struct SourceLog {
+    pub offsets: Range<Offset>,
+    /// `None` unless the copy [needed them](PartitionCopy::needs_forks).
+    pub forks: Option<Vec<ForkRow>>,
+    /// The source's replicas have confirmed that the leader is not deposed.
+    pub is_confirmed: bool,
+}
+
 /// One response being taken in, under the cursor's lock.
 struct Receiver<'a> {
     copy: &'a PartitionCopy,
@@ -55,14 +66,20 @@ struct Receiver<'a> {
 }
 
 impl PartitionCopy {
-    /// Finds the offset to fetch from, in a source whose log spans `offsets`.
-    pub(super) fn locate(
-        &self,
-        context: &CopyContext,
-        source_epoch: LeaderEpoch,
-        offsets: Range<Offset>,
-        is_confirmed: bool,
-    ) -> Step {
+    /// Whether this is a schedule of whose records the source has none left to compare. It goes on without an operator and
+    /// deletes them, so only the source's forks tell whether they were delivered there or lost.
+    pub(super) fn needs_forks(&self, context: &CopyContext, source_start: Offset) -> bool {
+        let (image, Some((_, ours))) = (context.quorum.image(), self.leader(context)) else { return false };
+        // A reversal has compared the records below its common end.
+        let reversal = image.mirrors.partition(self.id).and_then(|partition| partition.reversal);
+        let compared_end = reversal.map_or(Offset::ZERO, |reversal| reversal.common_end);
+        image.schedule_target(&self.topic).is_some()
+            && source_start >= ours.log_end
+            && ours.log_start.max(compared_end) < ours.log_end
+    }
+
+    /// Finds the offset to fetch from.
+    pub(super) fn locate(&self, context: &CopyContext, source_epoch: LeaderEpoch, log: SourceLog) -> Step {
         self.gate.lock().holds_fetches = false;
         self.receive(context, |receiver| {
             // Within one epoch the comparison is enough, and the last epoch may be what the source has refused.
@@ -70,7 +87,7 @@ impl PartitionCopy {
                 receiver.cursor.last_source_epoch = None;
             }
             (receiver.cursor.phase, receiver.cursor.source_epoch) = (Phase::Locating, source_epoch);
-            receiver.locate(offsets.start.min(offsets.end), offsets.end, is_confirmed)
+            receiver.locate(log)
         })
     }
 
@@ -121,7 +138,8 @@ impl Cursor {
 }
 
 impl Receiver<'_> {
-    fn locate(&mut self, start: Offset, end: Offset, is_confirmed: bool) -> Result<Step, String> {
+    fn locate(&mut self, SourceLog { offsets, forks, is_confirmed }: SourceLog) -> Result<Step, String> {
+        let (start, end) = (offsets.start.min(offsets.end), offsets.end);
         let tail = self.partition.mirror_tail(self.copy.epoch).map_err(local)?;
         if let Some(common_end) = self.partition.uncopied_tail() {
             return Ok(self.fail(Fault::UncopiedTail { common_end, end: tail.end }));
@@ -145,6 +163,12 @@ impl Receiver<'_> {
         if !has_id && start == tail.end && self.status.log_start < tail.end && !self.may_give_up_records() {
             return Ok(self.fail(Fault::Overtaken { end: tail.end, source_start: start }));
         }
+        if self.copy.needs_forks(self.context, start) {
+            let Some(forks) = forks else { return Ok(Step::Locate(SHORT_PAUSE)) };
+            if self.has_lost_ours(forks)? {
+                return Ok(self.fail(Fault::Diverged { end: tail.end }));
+            }
+        }
         self.cursor.phase = match tail.last_batch {
             _ if start > tail.end => Phase::Skipping { from: start },
             Some(ours) if start < tail.end => Phase::Comparing { from: ours.base_offset.max(start), ours },
@@ -157,6 +181,22 @@ impl Receiver<'_> {
             self.cursor.phase = Phase::Copying { from: start };
         }
         Ok(self.fetch(Duration::ZERO))
+    }
+
+    /// Whether the source of a schedule has forked below our end, after the last epoch in which it surely had our records.
+    fn has_lost_ours(&self, mut forks: Vec<ForkRow>) -> Result<bool, String> {
+        let ours = self.status.log_start..self.status.log_end;
+        forks.retain(|(epoch, offset)| *epoch > self.cursor.compared_epoch && *offset < Some(ours.end));
+        if forks.is_empty() {
+            return Ok(false);
+        }
+        let written_in = journal::last_epoch(self.partition, ours)
+            .map_err(|error| format!("cannot read the copy of the schedule: {error}"))?;
+        forks.retain(|(epoch, _)| *epoch > written_in);
+        match forks.iter().any(|(_, offset)| offset.is_none()) {
+            true => Err("the source has had an unclean election, and does not know yet what it has lost".to_string()),
+            false => Ok(!forks.is_empty()),
+        }
     }
 
     /// Finds out how far earlier leaders have got, at this leader's first contact with the source.

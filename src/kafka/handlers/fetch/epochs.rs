@@ -6,7 +6,9 @@ use crate::errors::{self, Code};
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::MirrorState;
+use highwater_metadata::levels::Feature;
 use highwater_replica::error::PartitionError;
+use highwater_wire::forks;
 use highwater_wire::mirror_origin::MirrorOrigin;
 use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -36,7 +38,12 @@ pub(crate) async fn handle(
                 return failed(asked, Code::NotLeaderOrFollower);
             };
             let (current, epoch) = (LeaderEpoch(asked.current_leader_epoch), LeaderEpoch(asked.leader_epoch));
-            found(asked, &partition.end_of_epoch(current, epoch))
+            let mut response = found(asked, &partition.end_of_epoch(current, epoch));
+            // Below the level, the fork of an unclean election is never closed.
+            if forks::are_asked(asked) && image.allows(Feature::Forks) {
+                forks::add_to(&mut response, image.forks(partition.id).iter().map(|it| (it.epoch, it.offset)));
+            }
+            response
         });
         OffsetForLeaderTopicResult::default().with_partitions(partitions.collect()).with_topic(topic.topic.clone())
     });
