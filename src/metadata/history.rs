@@ -64,6 +64,8 @@ pub struct History {
     pub(crate) earlier_copies: OrdMap<TopicPartition, Vec<EarlierCopy>>,
     /// The copied offsets that the source of a mirror has lost, the oldest loss first (`image/source_losses.rs`).
     pub(crate) source_losses: OrdMap<TopicPartition, Vec<SourceLoss>>,
+    /// By partition of a mirror: the source's forks up to this epoch have taken none of the copied records.
+    pub(crate) passed_forks: OrdMap<TopicPartition, LeaderEpoch>,
     /// The partitions with an open fork. Derived from `forks`.
     open: OrdSet<TopicPartition>,
     /// The groups whose partition of `__consumer_offsets` has lost records, each with the time at which the group went
@@ -165,6 +167,7 @@ impl History {
         self.earlier_copies.remove(&id);
         self.former_readers.remove(&id);
         self.source_losses.remove(&id);
+        self.passed_forks.remove(&id);
         if self.forks.contains_key(&id) {
             self.forks.remove(&id);
             self.open.remove(&id);
@@ -185,7 +188,13 @@ impl History {
         let former_readers = self.former_readers.values().cloned().collect();
         let (forks, source_losses) = (forks.collect(), self.source_losses.values().flatten().cloned().collect());
         let doubtful_tails = self.doubtful_tails.values().flatten().cloned().collect();
+        let passed = |(id, epoch): (&TopicPartition, &LeaderEpoch)| StoredFork {
+            partition: Some(key_of(*id)),
+            epoch: epoch.0,
+            offset: None,
+        };
         HistorySection {
+            passed_forks: self.passed_forks.iter().map(passed).collect(),
             doubtful_tails,
             earlier_copies,
             former_readers,
@@ -228,6 +237,11 @@ impl History {
             let id = partition_of(&loss.partition);
             let id = id.ok_or_else(|| CodecError::Malformed("the loss of a source names no partition".to_string()))?;
             history.source_losses.entry(id).or_default().push(loss);
+        }
+        for fork in section.passed_forks {
+            let id = partition_of(&fork.partition);
+            let id = id.ok_or_else(|| CodecError::Malformed("the fork of a source names no partition".to_string()))?;
+            history.passed_forks.insert(id, LeaderEpoch(fork.epoch));
         }
         Ok(history)
     }

@@ -125,4 +125,6 @@ pub enum LeaderReport {
     MissedTombstones,
     /// The source's leader epoch has come close to the floor.
     SourceEpoch(LeaderEpoch),
+    /// The source continues the copy behind its newest fork, which has this epoch. Zero stands for no fork.
+    PassedFork(LeaderEpoch),
 }

@@ -9,7 +9,7 @@ use super::group_change::{GroupChange, GroupHeader};
 use super::image::bucket::READ_ONLY_STORE;
 use super::intent::Intent;
 use super::levels::Feature;
-use super::mirror_change::MirrorChange;
+use super::mirror_change::{LeaderReport, MirrorChange};
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::{assignment_interval, limits, schedule, schemas, share, topic, topic_tiering};
 use highwater_proto::metadata::Change;
@@ -146,7 +146,11 @@ fn of_access_changes(changes: &[AccessChange]) -> Option<Feature> {
 }
 
 fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
-    if changes.iter().any(|change| matches!(change, MirrorChange::Rejoin { .. } | MirrorChange::NoteSourceId { .. })) {
+    let follows_source = |change: &MirrorChange| match change {
+        MirrorChange::Report { report, .. } => matches!(report, LeaderReport::PassedFork(_)),
+        _ => matches!(change, MirrorChange::Rejoin { .. } | MirrorChange::NoteSourceId { .. }),
+    };
+    if changes.iter().any(follows_source) {
         return Some(Feature::MirrorRejoin);
     }
     let copies_schemas = |change: &MirrorChange| match change {

@@ -51,15 +51,14 @@ pub async fn find_common_end(
     }
     let search = Search::run(ours.clone(), start..end, presumed, |offsets, reads| logs.probe(offsets, reads)).await?;
     let mut offset = search.outcome();
-    if image.schedule_target(&topic).is_some() {
-        // Records that this cluster has delivered or purged may still be pending in the other one.
-        if ours.start > start {
-            offset = offset.min(start);
-        }
-        // The copy will delete all records below the source's start, and nothing shows that the source has had them.
-        if search.equal_end.or(search.presumed).is_none() {
-            offset = offset.min(ours.start);
-        }
+    let is_schedule = image.schedule_target(&topic).is_some();
+    // Records that this cluster has delivered or purged may still be pending in the other one.
+    if ours.start > start && is_schedule {
+        offset = offset.min(start);
+    }
+    // The copy will delete all records below the source's start, and nothing shows that the source has had them.
+    if search.equal_end.or(search.presumed).is_none() && (is_schedule || start >= ours.end) {
+        offset = offset.min(ours.start);
     }
     if search.equal_end != Some(offset) {
         offset = logs.batch_border(offset, ours, start..end).await?;

@@ -234,6 +234,23 @@ fn a_copied_schedule_keeps_the_records_that_its_source_has_lost_and_trimmed_over
 
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
+fn a_mirror_keeps_the_records_that_its_source_has_lost_and_purged_over() {
+    let (east, west) = (Site::start("links-purged-east", 3), Site::start("links-purged-west", 1));
+    leave_first_node_behind(&east, &west, &east);
+    west.cluster.stop(1);
+    recover_from_first_node(&east);
+    write(&east, "east", 10);
+    east.run("highwater cluster hold release --yes; highwater topic purge single --yes");
+    west.cluster.start_node(1);
+    wait_status(&west.cluster, "l", "the purged topic stops", |status| {
+        named(&status["topics"], "single").to_string().contains("the source was truncated")
+    });
+    assert_refused(&mirror(&west.cluster, &["reverse", "l", "single"]), "never got the last 110 offsets");
+    assert_eq!(read(&west.cluster, "single").len(), 110);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
 fn a_link_copies_no_offset_from_a_source_that_has_forked() {
     let (east, west) = (Site::start("links-offsets-east", 3), Site::start("links-offsets-west", 1));
     leave_first_node_behind(&east, &west, &east);

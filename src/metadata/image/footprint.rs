@@ -47,6 +47,7 @@ impl Image {
                 + grown(&before.history.source_losses, &self.history.source_losses, |_, losses| {
                     ENTRY_BYTES / 2 + 2 * size_of_val(&losses[..])
                 })
+                + grown(&before.history.passed_forks, &self.history.passed_forks, |_, _| ENTRY_BYTES / 2)
                 + grown(&before.history.former_readers, &self.history.former_readers, |_, readers| {
                     ENTRY_BYTES + size_of_val(&readers.groups[..])
                 })

@@ -1,4 +1,4 @@
-//! Remembers the copied records that the source of a mirror has lost.
+//! Remembers the copied records that the source of a mirror has lost, and the source's forks that took none.
 //!
 //! Kafka does not lower committed offsets when a log loses records. A link would copy such an offset again after the
 //! mirror is cut, and its group would then skip the records that have taken the place of the lost ones.
@@ -6,7 +6,7 @@
 use super::root::Image;
 use crate::levels::Feature;
 use crate::share_state::key_of;
-use highwater_ids::{Offset, TopicPartition};
+use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_proto::metadata::SourceLoss;
 use std::ops::Range;
 
@@ -18,6 +18,20 @@ impl Image {
     pub fn before_source_losses(&self, id: TopicPartition, offset: Offset) -> Offset {
         let lower = |at: i64, loss: &SourceLoss| if loss.start < at && at <= loss.end { loss.start } else { at };
         Offset(self.history.source_losses.get(&id).into_iter().flatten().fold(offset.0, lower))
+    }
+
+    /// Returns the epoch up to which the source's forks have taken none of the copied records. `None` below the level.
+    pub fn passed_fork(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        self.allows(Feature::MirrorRejoin)
+            .then(|| self.history.passed_forks.get(&id).copied().unwrap_or(LeaderEpoch(0)))
+    }
+
+    pub(super) fn note_passed_fork(&mut self, id: TopicPartition, epoch: LeaderEpoch) {
+        if epoch <= LeaderEpoch(0) {
+            self.history.passed_forks.remove(&id);
+        } else if self.allows(Feature::MirrorRejoin) {
+            self.history.passed_forks.insert(id, epoch);
+        }
     }
 
     pub(super) fn note_source_loss(&mut self, id: TopicPartition, lost: Range<Offset>) {
@@ -54,6 +68,7 @@ mod tests {
         }
         assert_eq!([1_905, 1_950].map(|offset| lowered(&image, offset)), [1_900, 1_950]);
         assert_eq!(image.history.source_losses[&id].len(), LOSSES_MAX);
+        image.note_passed_fork(id, LeaderEpoch(7));
         assert_eq!(decode_image(&encode_image(&image).unwrap()).unwrap().history, image.history);
     }
 }

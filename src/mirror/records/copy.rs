@@ -42,6 +42,8 @@ pub(super) struct Cursor {
     pub source_epoch: LeaderEpoch,
     /// The last leader epoch in which the source was found to continue this log. Zero until then.
     pub compared_epoch: LeaderEpoch,
+    /// The epoch of the source's newest fork as of `source_epoch`, or zero.
+    pub newest_fork: LeaderEpoch,
     /// The source's epoch of the last copied batch. A new leader does not know it.
     pub last_source_epoch: Option<LeaderEpoch>,
     /// Since when the source's log has been shorter than this one.

@@ -191,24 +191,27 @@ impl Fetcher {
         for Assigned { copy, source_epoch, .. } in &partitions {
             asked.push(LedPartition { topic: &copy.topic, partition: copy.id.partition, epoch: *source_epoch });
         }
-        let (starts, ends) = tokio::join!(
+        let (starts, ends, forks) = tokio::join!(
             self.source.offsets_at(leader, &asked, OffsetQuery::Start),
-            self.source.offsets_at(leader, &asked, OffsetQuery::End)
+            self.source.offsets_at(leader, &asked, OffsetQuery::End),
+            self.source.forks_at(leader, &asked)
         );
         if confirms && let Err(error) = self.confirm_leaders(&partitions).await {
             return partitions.iter().for_each(|one| self.retry(one.copy.id, &error));
         }
         let mut found = Vec::new();
-        for ((one, start), end) in partitions.into_iter().zip(starts).zip(ends) {
-            match (start, end) {
-                (Ok(start), Ok(end)) => found.push((one, start, end)),
-                (Err(error), _) | (_, Err(error)) => self.retry(one.copy.id, &error),
+        for (((one, start), end), forks) in partitions.into_iter().zip(starts).zip(ends).zip(forks) {
+            match (start, end, forks) {
+                (Ok(start), Ok(end), Ok(forks)) => {
+                    found.push((one, SourceLog { offsets: start..end, forks, is_confirmed: confirms }));
+                }
+                (Err(error), ..) | (_, Err(error), _) | (.., Err(error)) => self.retry(one.copy.id, &error),
             }
         }
         // The offsets were asked for by name, and the start of a recreated topic would delete records of the copy.
         let mut risen = BTreeSet::new();
-        for (one, start, _) in &found {
-            risen.extend((*start > one.copy.meter.lock().source_start).then(|| one.copy.topic.to_string()));
+        for (one, log) in &found {
+            risen.extend((log.offsets.start > one.copy.meter.lock().source_start).then(|| one.copy.topic.to_string()));
         }
         if !risen.is_empty() {
             let metadata = match self.source.metadata(Some(&Vec::from_iter(risen))).await {
@@ -220,20 +223,7 @@ impl Fetcher {
                 self.retry(one.copy.id, &SourceError::Unsettled(one.copy.topic.to_string()));
             }
         }
-        let mut located = Vec::new();
-        for (one, start, end) in found {
-            let asked =
-                LedPartition { topic: &one.copy.topic, partition: one.copy.id.partition, epoch: one.source_epoch };
-            let forks = match one.copy.needs_forks(&self.context, start) {
-                true => self.source.forks(leader, &asked).await.map(Some),
-                false => Ok(None),
-            };
-            match forks {
-                Ok(forks) => located.push((one, SourceLog { offsets: start..end, forks, is_confirmed: confirms })),
-                Err(error) => self.retry(one.copy.id, &error),
-            }
-        }
-        self.follow_all(located, move |context, (one, log)| {
+        self.follow_all(found, move |context, (one, log)| {
             (one.copy.id, one.copy.locate(context, one.source_epoch, log))
         })
         .await;

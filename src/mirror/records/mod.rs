@@ -8,15 +8,13 @@
 //!
 //! `copy` holds the state of one partition, and `meter` its figures. `batches` has the pure checks of the source's
 //! bytes, and `context` the parts of the node that all of them use. `keys` compares the keys of compacted partitions.
-//! `gate` keeps a schedule topic behind its target, and a job's purge behind its results. `journal` reads the
-//! source's leader epoch from the copy of a schedule.
+//! `gate` keeps a schedule topic behind its target, and a job's purge behind its results.
 
 pub mod batches;
 pub(super) mod context;
 pub(super) mod copy;
 mod fetcher;
 mod gate;
-mod journal;
 pub mod keys;
 mod link;
 mod meter;

@@ -4,7 +4,6 @@
 use super::batches;
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};
-use super::journal;
 use crate::source::error::SourceError;
 use crate::source::offsets::OFFSET_MAX;
 use highwater_ids::*;
@@ -48,8 +47,7 @@ pub(crate) enum Step {
 /// The source's log, as its leader has described it.
 pub(super) struct SourceLog {
     pub offsets: Range<Offset>,
-    /// `None` unless the copy [needed them](PartitionCopy::needs_forks).
-    pub forks: Option<Vec<ForkRow>>,
+    pub forks: Vec<ForkRow>,
     /// The source's replicas have confirmed that the leader is not deposed.
     pub is_confirmed: bool,
 }
@@ -66,18 +64,6 @@ struct Receiver<'a> {
 }
 
 impl PartitionCopy {
-    /// Whether this is a schedule of whose records the source has none left to compare. It goes on without an operator and
-    /// deletes them, so only the source's forks tell whether they were delivered there or lost.
-    pub(super) fn needs_forks(&self, context: &CopyContext, source_start: Offset) -> bool {
-        let (image, Some((_, ours))) = (context.quorum.image(), self.leader(context)) else { return false };
-        // A reversal has compared the records below its common end.
-        let reversal = image.mirrors.partition(self.id).and_then(|partition| partition.reversal);
-        let compared_end = reversal.map_or(Offset::ZERO, |reversal| reversal.common_end);
-        image.schedule_target(&self.topic).is_some()
-            && source_start >= ours.log_end
-            && ours.log_start.max(compared_end) < ours.log_end
-    }
-
     /// Finds the offset to fetch from.
     pub(super) fn locate(&self, context: &CopyContext, source_epoch: LeaderEpoch, log: SourceLog) -> Step {
         self.gate.lock().holds_fetches = false;
@@ -163,12 +149,10 @@ impl Receiver<'_> {
         if !has_id && start == tail.end && self.status.log_start < tail.end && !self.may_give_up_records() {
             return Ok(self.fail(Fault::Overtaken { end: tail.end, source_start: start }));
         }
-        if self.copy.needs_forks(self.context, start) {
-            let Some(forks) = forks else { return Ok(Step::Locate(SHORT_PAUSE)) };
-            if self.has_lost_ours(forks)? {
-                return Ok(self.fail(Fault::Diverged { end: tail.end }));
-            }
+        if start >= tail.end && self.status.log_start < tail.end && self.has_lost_ours(&forks, tail.end)? {
+            return Ok(self.fail(Fault::Diverged { end: tail.end }));
         }
+        self.cursor.newest_fork = forks.iter().map(|(epoch, _)| *epoch).max().unwrap_or(LeaderEpoch(0));
         self.cursor.phase = match tail.last_batch {
             _ if start > tail.end => Phase::Skipping { from: start },
             Some(ours) if start < tail.end => Phase::Comparing { from: ours.base_offset.max(start), ours },
@@ -183,20 +167,16 @@ impl Receiver<'_> {
         Ok(self.fetch(Duration::ZERO))
     }
 
-    /// Whether the source of a schedule has forked below our end, after the last epoch in which it surely had our records.
-    fn has_lost_ours(&self, mut forks: Vec<ForkRow>) -> Result<bool, String> {
-        let ours = self.status.log_start..self.status.log_end;
-        forks.retain(|(epoch, offset)| *epoch > self.cursor.compared_epoch && *offset < Some(ours.end));
-        if forks.is_empty() {
-            return Ok(false);
+    /// Whether the source has forked below our `end` since it was last seen to continue this log. That is all that
+    /// tells lost records from deleted ones, once the source has no batch left to compare.
+    fn has_lost_ours(&self, forks: &[ForkRow], end: Offset) -> Result<bool, String> {
+        let compared = Some(self.cursor.compared_epoch).filter(|epoch| epoch.0 > 0);
+        let Some(passed) = compared.or(self.image.passed_fork(self.copy.id)) else { return Ok(false) };
+        let later = Vec::from_iter(forks.iter().filter(|(epoch, _)| *epoch > passed).map(|(_, offset)| *offset));
+        if later.contains(&None) {
+            return Err("the source has had an unclean election, and does not know yet what it has lost".to_string());
         }
-        let written_in = journal::last_epoch(self.partition, ours)
-            .map_err(|error| format!("cannot read the copy of the schedule: {error}"))?;
-        forks.retain(|(epoch, _)| *epoch > written_in);
-        match forks.iter().any(|(_, offset)| offset.is_none()) {
-            true => Err("the source has had an unclean election, and does not know yet what it has lost".to_string()),
-            false => Ok(!forks.is_empty()),
-        }
+        Ok(later.into_iter().flatten().any(|offset| offset < end))
     }
 
     /// Finds out how far earlier leaders have got, at this leader's first contact with the source.

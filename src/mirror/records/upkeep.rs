@@ -67,6 +67,10 @@ impl PartitionCopy {
                     .then(|| LeaderReport::Sealed(*cursor.seal.insert(here)))?
             }
             (MirrorState::Mirroring | MirrorState::Paused, _) if has_begun_unseen => LeaderReport::Unsealed,
+            (MirrorState::Mirroring | MirrorState::Paused, _) if is_compared => {
+                let is_news = image.passed_fork(self.id).is_some_and(|stored| stored != cursor.newest_fork);
+                is_news.then_some(LeaderReport::PassedFork(cursor.newest_fork))?
+            }
             _ => return None,
         };
         Some(MirrorChange::Report { partition: self.id, leader_epoch: self.epoch, attempt: cursor.attempt, report })

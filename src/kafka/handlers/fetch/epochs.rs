@@ -39,9 +39,11 @@ pub(crate) async fn handle(
             };
             let (current, epoch) = (LeaderEpoch(asked.current_leader_epoch), LeaderEpoch(asked.leader_epoch));
             let mut response = found(asked, &partition.end_of_epoch(current, epoch));
-            // Below the level, the fork of an unclean election is never closed.
-            if forks::are_asked(asked) && image.allows(Feature::Forks) {
-                forks::add_to(&mut response, image.forks(partition.id).iter().map(|it| (it.epoch, it.offset)));
+            if forks::are_asked(asked) {
+                // Below the level, the fork of an unclean election is never closed.
+                let told = image.forks(partition.id).into_iter();
+                let told = told.filter(|fork| fork.offset.is_some() || image.allows(Feature::Forks));
+                forks::add_to(&mut response, told.map(|fork| (fork.epoch, fork.offset)));
             }
             response
         });

@@ -112,6 +112,7 @@ impl Change<'_> {
             (LeaderReport::Unsealed, _) => self.edit_partition(id, MirrorPartition::unseal),
             (LeaderReport::Fault(fault), _) => self.edit_partition(id, |it| it.fault = Some(fault)),
             (LeaderReport::MissedTombstones, _) => self.edit_topic(id.topic, |topic| topic.needs_new_copy = true),
+            (LeaderReport::PassedFork(epoch), _) => self.image.note_passed_fork(id, epoch),
             (LeaderReport::SourceEpoch(source_epoch), _) => {
                 let floor = floor_above(source_epoch)?;
                 if topic.is_near_floor(source_epoch) {
@@ -177,6 +178,8 @@ impl Change<'_> {
         for partition in self.partitions_of(id) {
             self.image.remember_seal(partition);
             self.image.history.source_losses.remove(&partition);
+            // The common ends already count the other cluster's forks.
+            self.image.note_passed_fork(partition, source_epoch);
         }
         self.insert_mirror_topic(
             link,
