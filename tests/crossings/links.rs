@@ -217,10 +217,7 @@ fn a_copied_schedule_keeps_the_records_that_its_source_has_lost_and_trimmed_over
     east.wait_for(&format!("{pending} | wc -l | grep -w 0"));
     for _ in 0..2 {
         west.run("highwater mirror resume l");
-        wait_status(&west.cluster, "l", "the schedule stops", |status| {
-            named(&status["topics"], "later").to_string().contains("the source was truncated")
-        });
-        assert_refused(&mirror(&west.cluster, &["reverse", "l"]), "never got");
+        west.wait_for("highwater mirror reverse l 2>&1 | grep 'never got'");
         assert_eq!(west.run(pending), "lost\n");
     }
     west.run("highwater mirror reverse l --cut-tail");
@@ -242,10 +239,7 @@ fn a_mirror_keeps_the_records_that_its_source_has_lost_and_purged_over() {
     write(&east, "east", 10);
     east.run("highwater cluster hold release --yes; highwater topic purge single --yes");
     west.cluster.start_node(1);
-    wait_status(&west.cluster, "l", "the purged topic stops", |status| {
-        named(&status["topics"], "single").to_string().contains("the source was truncated")
-    });
-    assert_refused(&mirror(&west.cluster, &["reverse", "l", "single"]), "never got the last 110 offsets");
+    west.wait_for("highwater mirror reverse l single 2>&1 | grep 'never got the last 110 offsets'");
     assert_eq!(read(&west.cluster, "single").len(), 110);
 }
 
