@@ -74,7 +74,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("change of voters begun", "changing the voters of the quorum"),
     ("voters changed", "the voters of the quorum changed"),
     ("voters not changed", "the voters of the quorum were not changed"),
-    ("controller loses its vote", "asked another voter to lead, because this controller has lost its vote"),
+    ("controller loses its vote", "has lost its vote"),
     ("admission interrupted", "lost the leadership while a node joined"),
     ("learner forgotten", "removed a learner from the quorum"),
     ("empty broker stopped", "an operator removes this broker"),
