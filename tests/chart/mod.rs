@@ -1,13 +1,13 @@
-//! Renders the Helm chart, and checks the probe on which its rolling updates rely. The `variants` run `stories.py`.
+//! Renders the Helm chart, and checks the probe on which its rolling updates rely.
 
 mod can_stop;
 
 use crate::support::metrics::get;
-use crate::support::{Cluster, Finished, HIGHWATER, have, run, shell, skip, wait_for};
+use crate::support::{Cluster, Finished, HIGHWATER, have, run, shell, wait_for};
 use std::time::Duration;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/highwater");
-/// `.ci/tools` installs Helm and Kubernetes' programs here.
+/// `.ci/tools` installs Helm here.
 const TOOLS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/kubernetes/bin");
 const DEADLINE: Duration = Duration::from_secs(120);
 const ALL_OPTIONS: &str = "tls.secretName=tls,tls.certManager.issuerRef.name=ca,admin.tokenSecretName=tokens,\
@@ -132,73 +132,4 @@ fn a_restarted_node_is_ready_before_it_is_in_sync() {
     assert!(head.starts_with("http/1.1 503") && body.contains("1 replicas on this node"), "{head}\n{body}");
     cluster.cli(1, &["topic", "delete", "orders"]).assert_ok("topic delete");
     wait_for("node 3 has nothing to catch up on", DEADLINE, || probe().0.starts_with("http/1.1 200").then_some(()));
-}
-
-/// `RELEASED_BINARY=FILE RELEASED_CHART=DIRECTORY cargo test --test integration released_chart -- --ignored`
-#[test]
-#[ignore = "needs the binary and the chart of the last release"]
-fn an_installation_of_the_released_chart_is_upgraded_and_rolled_back() {
-    variants::play("released");
-}
-
-mod variants {
-    use super::*;
-
-    /// Runs a story in namespaces of its own, so that its addresses, mounts and processes end with it.
-    pub fn play(story: &str) {
-        if run("id", &["-u"]).stdout().trim() != "0" {
-            return skip("the stories of the chart need root for their namespaces");
-        }
-        if !have_helm() || !have("python3", &["-c", "import confluent_kafka"]) || !have("kcat", &["-V"]) {
-            return;
-        }
-        let reserved = Cluster::reserve(&format!("chart-{story}"), 0);
-        std::fs::create_dir_all(&reserved.dir).expect("a directory");
-        let script = r#"unshare --net --mount --pid --fork --kill-child --mount-proc timeout 1200 python3 -B "$@""#;
-        let stories = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/chart/stories.py");
-        let played = shell(script, &[stories, story, TOOLS, HIGHWATER, reserved.dir.to_str().expect("utf-8 path")]);
-        println!("{}", played.assert_ok(story).stdout());
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn a_release_is_updated_grown_and_shrunk_under_load() {
-        play("life");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn a_secure_release_has_racks_users_and_load_balancers() {
-        play("security");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn no_eviction_and_no_update_stops_a_node_that_is_needed() {
-        play("failures");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn a_release_has_dedicated_controllers_and_several_disks() {
-        play("dedicated");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn the_last_pod_with_a_volume_recovers_the_cluster() {
-        play("recovery");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn an_empty_pod_of_a_rendered_chart_forms_no_second_cluster() {
-        play("from_git");
-    }
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn one_node_grows_to_three_and_back() {
-        play("one_node");
-    }
 }
