@@ -18,6 +18,7 @@ mod client_ports;
 mod crashes;
 mod declared_topics;
 mod directory_format;
+mod dns_caches;
 mod durability;
 mod error;
 mod folder;

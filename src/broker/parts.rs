@@ -45,7 +45,7 @@ pub(crate) struct StartedParts {
     pub hosted_stop: watch::Sender<bool>,
     /// Tells the controller, with the next heartbeat, that this broker is about to stop.
     pub wants_shutdown: watch::Sender<bool>,
-    /// True once every log is open. Until then the controller does not unfence this broker.
+    /// True once every log is open, and DNS caches know this node. Until then the controller does not unfence this broker.
     pub logs_open: watch::Sender<bool>,
     /// The epoch of the latest registration.
     pub epoch: watch::Sender<BrokerEpoch>,

@@ -2,6 +2,7 @@
 
 use super::client_ports::ClientPorts;
 use super::directory_format::StoredFormat;
+use super::dns_caches::DnsCaches;
 use super::error::{BrokerError, port_error};
 use super::mirrored_groups::CoordinatedGroups;
 use super::parts::{ClusterParts, StartedParts};
@@ -80,6 +81,7 @@ impl StartedParts {
         let registration = registration::registration(&self.config, &self.folder)?;
         let logins = Arc::new(Logins::open(&self.config).await.map_err(BrokerError::Logins)?);
         self.probe_ports().await?;
+        let dns_caches = DnsCaches::new(&self.config, self.folder.cluster_id().is_some());
 
         self.health.starting("opening the metadata log");
         let protection = Protection::load(&self.config, self.tls.clone())?;
@@ -151,7 +153,9 @@ impl StartedParts {
             self.health.starting("recovering from a lost majority");
             match recoverer.run_frozen().await {}
         }
+        let dns_caches = dns_caches.consider(&node.quorum.image());
         if !self.config.is_broker {
+            dns_caches.wait(&node.quorum, &self.health).await;
             self.health.ready();
             return Ok(());
         }
@@ -234,6 +238,7 @@ impl StartedParts {
                 "not every log could be recovered from a disk error: the next start will report the loss again"
             );
         }
+        dns_caches.wait(&node.quorum, &self.health).await;
         self.logs_open.send_replace(true);
         mirrors.start(self.ports_stop.subscribe());
 
@@ -416,6 +421,13 @@ impl StartedParts {
             let registered_at = RaftIndex(u64::try_from(epoch.0).unwrap_or(0));
             if node.quorum.await_applied(registered_at, Duration::from_secs(1)).await {
                 return epoch;
+            }
+            if node.quorum.disconnection_hint().is_some() {
+                self.health.starting(format!(
+                    "registered, but the controller has not reached this node at {}. If that name has a new address, \
+                     DNS caches may still hold the old one",
+                    self.config.cluster_listener.advertised
+                ));
             }
         }
     }
