@@ -20,7 +20,7 @@ impl Findings {
         self.add(Severity::Error, text.to_string());
     }
 
-    pub(crate) fn warn(&mut self, text: impl ToString) {
+    pub fn warn(&mut self, text: impl ToString) {
         self.add(Severity::Warning, text.to_string());
     }
 

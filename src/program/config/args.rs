@@ -24,7 +24,13 @@ enum Command {
     ///
     /// It reads what `highwater serve` would read: the file, environment variables, and the certificates that they name.
     /// It changes nothing. The exit code is 2 if it finds an error.
-    Check(Sources),
+    Check {
+        #[command(flatten)]
+        sources: Sources,
+        /// Also call the listed controllers, to see that the running nodes accept this node's TLS settings
+        #[arg(long)]
+        peers: bool,
+    },
     /// Translate Kafka's server.properties or KAFKA_… variables into a TOML file
     Convert {
         #[command(flatten)]
@@ -39,7 +45,7 @@ enum Command {
 
 pub(crate) fn run(config: Config, format: Format) -> anyhow::Result<ExitCode> {
     match config.command {
-        Command::Check(sources) => check::check(&sources, format),
+        Command::Check { sources, peers } => check::check(&sources, peers, format),
         Command::Convert { sources, to } => check::convert(&sources, to.as_deref()),
         Command::Init(init) => init::run(&init, format).map(|()| ExitCode::SUCCESS),
     }

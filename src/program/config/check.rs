@@ -35,10 +35,14 @@ pub(crate) struct Sources {
     set: Vec<(String, String)>,
 }
 
-pub(crate) fn check(sources: &Sources, format: Format) -> anyhow::Result<ExitCode> {
+pub(crate) fn check(sources: &Sources, calls_peers: bool, format: Format) -> anyhow::Result<ExitCode> {
     let Loaded { config, mut findings, .. } = load(sources.file.as_deref(), &sources.set);
     if let Some(config) = &config {
         check_start(config, &mut findings);
+        if let Some(tls) = NodeTls::load(config).ok().filter(|_| calls_peers) {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(super::peers::check(config, &tls, &mut findings));
+        }
     }
     let config = config.filter(|_| !findings.has_errors());
     let code = if config.is_some() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_CONFIGURATION) };

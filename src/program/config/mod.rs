@@ -3,3 +3,4 @@
 pub(crate) mod args;
 mod check;
 mod init;
+mod peers;
