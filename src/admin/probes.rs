@@ -1,6 +1,6 @@
 //! The probes below `/readyz/`, which judge a node by the in-sync replicas and the voters.
 
-use super::stop_check::StopCheck;
+use super::stop_check::{Outcome, StopCheck};
 use highwater_admin_api::can_stop::page;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::Image;
@@ -15,6 +15,8 @@ pub(crate) enum Probe {
     /// Like `InSync`, but one broker passes while all of them lag. A Kubernetes Service would else have no pod left.
     Bootstrap,
     CanStop,
+    /// Like `CanStop`, but from the brief check.
+    Spare,
 }
 
 impl Probe {
@@ -23,6 +25,7 @@ impl Probe {
             "/readyz/in-sync" => Some(Probe::InSync),
             "/readyz/bootstrap" => Some(Probe::Bootstrap),
             page::PATH => Some(Probe::CanStop),
+            page::BRIEF_PATH => Some(Probe::Spare),
             _ => None,
         }
     }
@@ -37,16 +40,21 @@ impl Probes {
     /// Returns the text of the page, as an error if the probe fails.
     pub(crate) async fn check(&self, probe: Probe, health: &HealthState) -> Result<String, String> {
         match probe {
-            Probe::CanStop => self.can_stop().await,
+            Probe::CanStop => self.can_stop(self.stop_check.decide().await, |_| true),
+            Probe::Spare => self.can_stop(self.stop_check.decide_briefly().await, |node| node == self.node()),
             _ if !health.is_ready() => Err(health.to_string()),
             _ => threads::blocking(|| self.in_sync(probe)),
         }
     }
 
-    async fn can_stop(&self) -> Result<String, String> {
-        let decision = self.stop_check.decide().await.map_err(|status| format!("unknown: {}", status.message()))?;
-        let verdicts = decision.verdicts();
-        let can_stop = verdicts.get(&self.quorum.me().node.0).is_some_and(|verdict| verdict.can_stop(false));
+    fn node(&self) -> i32 {
+        self.quorum.me().node.0
+    }
+
+    fn can_stop(&self, outcome: Outcome, is_shown: impl Fn(i32) -> bool) -> Result<String, String> {
+        let mut verdicts = outcome.map_err(|status| format!("unknown: {}", status.message()))?.verdicts();
+        verdicts.retain(|node, _| is_shown(*node));
+        let can_stop = verdicts.get(&self.node()).is_some_and(|verdict| verdict.can_stop(false));
         if can_stop { Ok(page::write(&verdicts)) } else { Err(page::write(&verdicts)) }
     }
 

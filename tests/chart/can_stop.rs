@@ -45,12 +45,17 @@ fn a_node_can_stop_only_if_partitions_and_quorum_can_spare_it() {
     assert_refused(&cluster, &["2", "--wait", "1s"], "strict-0 would be below");
     let (head, body) = get(&cluster, 2, page::PATH).expect("a page");
     assert!(head.starts_with("http/1.1 503") && body.contains("only with downtime") && !body.contains("strict"));
+    assert_eq!(get(&cluster, 2, page::BRIEF_PATH).expect("a page").1, "node 2: only with downtime\n");
     assert_allowed(&cluster, &["2", "--allow-downtime"]);
     cluster.cli(1, &["topic", "delete", "strict"]).assert_ok("topic delete");
+
+    wait_for("the brief probe passes", DEADLINE, || passes(&cluster, 2, page::BRIEF_PATH).then_some(()));
 
     // The paused node is still in the ISR, and its session lasts.
     cluster.dev(&["pause", "3"]).assert_ok("dev pause");
     assert_eq!(ask(&cluster, &["2", "--allow-downtime"])["can_stop"], false);
+    let is_needed = || get(&cluster, 2, page::BRIEF_PATH).filter(|(_, body)| body == "node 2: not now\n");
+    wait_for("the brief probe notices the silent voter", DEADLINE, is_needed);
     cluster.kill(3);
     assert_allowed(&cluster, &["3"]);
     assert_refused(&cluster, &["2"], "orders-0 would be below");

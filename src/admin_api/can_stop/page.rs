@@ -4,6 +4,8 @@ use super::decision::StopVerdict;
 use std::collections::BTreeMap;
 
 pub const PATH: &str = "/readyz/can-stop";
+/// The same text for the responding node alone, from a check that is cheap enough for every node and every second.
+pub const BRIEF_PATH: &str = "/readyz/spare";
 
 pub fn write(verdicts: &BTreeMap<i32, StopVerdict>) -> String {
     let lines: Vec<_> = verdicts.iter().map(|(node, verdict)| format!("node {node}: {}", words(*verdict))).collect();
