@@ -1,6 +1,6 @@
 //! The arguments of `highwater kubernetes`, and the look-ups of a label and of an outside address.
 
-use super::{api, guard};
+use super::{api, guard, sidecar};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use highwater_cli::output;
@@ -28,6 +28,17 @@ enum Command {
         /// Print this host with the Service's port, instead of looking one up
         #[arg(long)]
         host: Option<String>,
+        /// The name of the Service's port [default: its first port]
+        #[arg(long)]
+        port_name: Option<String>,
+    },
+    /// Forbid the eviction of this pod while its node is needed, also without a guard
+    Sidecar {
+        pod: String,
+        /// The disruption budget that allows one eviction
+        budget: String,
+        /// The URL of the admin port of the pod's node
+        admin_url: String,
     },
     /// Replace outdated pods and permit evictions, both only for nodes that can stop
     Guard {
@@ -49,16 +60,17 @@ pub fn run(kubernetes: Kubernetes) -> anyhow::Result<()> {
         Command::Guard { ip, port, checksum, stateful_sets } => {
             return guard::run(SocketAddr::new(ip, port), &checksum, &stateful_sets);
         }
+        Command::Sidecar { pod, budget, admin_url } => return sidecar::run(&pod, &budget, &admin_url),
         Command::NodeLabel { node, label } => {
             let object = get_node(&node)?;
             let value = object["metadata"]["labels"][&label].as_str().filter(|value| !value.is_empty());
             let advice = format!("set it with `kubectl label node {node} {label}=VALUE`");
             value.with_context(|| format!("the Kubernetes node {node} has no label {label}; {advice}"))?.to_string()
         }
-        Command::ServiceAddress { service, node, host } => {
+        Command::ServiceAddress { service, node, host, port_name } => {
             let namespace = api::namespace()?;
             let object = api::get(&format!("api/v1/namespaces/{namespace}/services/{service}"))?;
-            outside_address(&object, host, || get_node(&node))
+            outside_address(&object, port_name.as_deref(), host, || get_node(&node))
                 .with_context(|| format!("the Service {service} has no outside address"))?
         }
     })
@@ -66,10 +78,12 @@ pub fn run(kubernetes: Kubernetes) -> anyhow::Result<()> {
 
 fn outside_address(
     service: &Value,
+    port_name: Option<&str>,
     host: Option<String>,
     get_node: impl FnOnce() -> anyhow::Result<Value>,
 ) -> anyhow::Result<String> {
-    let ports = &service["spec"]["ports"][0];
+    let mut all = service["spec"]["ports"].as_array().into_iter().flatten();
+    let ports = all.find(|port| port_name.is_none_or(|name| port["name"] == name)).context("it lacks the port")?;
     let (port, is_node_port) = match service["spec"]["type"].as_str() {
         Some("NodePort") => (&ports["nodePort"], true),
         Some("LoadBalancer") => (&ports["port"], false),
@@ -105,7 +119,7 @@ mod tests {
             "status": {"loadBalancer": {"ingress": ingress}},
         });
         let node = json!({"status": {"addresses": node_addresses}});
-        outside_address(&service, host.map(str::to_string), || Ok(node)).map_err(|error| error.to_string())
+        outside_address(&service, None, host.map(str::to_string), || Ok(node)).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -116,6 +130,15 @@ mod tests {
         assert_eq!(address("NodePort", Value::Null, None, json!([inner])).unwrap(), "[fd00::1]:31000");
         assert_eq!(address("NodePort", Value::Null, Some("a.example"), Value::Null).unwrap(), "a.example:31000");
         assert!(address("NodePort", Value::Null, None, json!([])).unwrap_err().contains("InternalIP"));
+    }
+
+    #[test]
+    fn a_further_listener_has_the_port_of_its_name() {
+        let ports = json!([{"name": "kafka", "nodePort": 31000}, {"name": "secure", "nodePort": 32000}]);
+        let service = json!({"spec": {"type": "NodePort", "ports": ports}});
+        let of = |name| outside_address(&service, Some(name), Some("a.example".to_string()), || Ok(Value::Null));
+        assert_eq!(of("secure").unwrap(), "a.example:32000");
+        assert!(of("other").is_err());
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! `highwater kubernetes`: the Helm chart's guard, and look-ups of facts that Kubernetes does not pass to a pod.
+//! `highwater kubernetes`: the Helm chart's guard and sidecar, and look-ups of facts that a pod is not told.
 //!
 //! ```text
 //! command ─┬→ node-label, service-address ──────────────────────────→ api ─→ Kubernetes' API server
-//!          └→ guard, each second ─→ release (pods, verdicts) ─→ plan ─→ api
+//!          ├→ guard, each second ─→ notes, release (pods, verdicts) ─→ plan ─→ api
+//!          └→ sidecar, twice a second ─→ its own node; if that is needed ─────→ api
 //! ```
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
@@ -10,7 +11,10 @@
 mod api;
 mod command;
 mod guard;
+mod journal;
+mod notes;
 mod plan;
 mod release;
+mod sidecar;
 
 pub use command::{Kubernetes, run};

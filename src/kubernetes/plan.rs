@@ -6,6 +6,17 @@ use std::time::Duration;
 /// With `force`, the time that the pods must be unchanged before the guard stops a node that the cluster needs. Pods
 /// that only lag for a moment are spared.
 const FORCE_AFTER: Duration = Duration::from_secs(60);
+/// The time in which the verdicts come to reflect a pod that has begun to stop.
+const VERDICTS_SETTLE: Duration = Duration::from_secs(5);
+/// A pod that has been terminating for this long is probably on a lost machine.
+const STUCK_AFTER: Duration = Duration::from_secs(90);
+
+/// A pod's way back to a *proven* template: one with which all pods have been ready, as after `helm rollback`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Return {
+    FromProven,
+    FromUnproven,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pod {
@@ -15,9 +26,16 @@ pub(crate) struct Pod {
     /// The URL of the admin port, once the pod has an address.
     pub admin_url: Option<String>,
     pub is_ready: bool,
+    /// The node's container runs, as far as Kubernetes knows.
+    pub is_running: bool,
+    /// The node has crashed, or its pod cannot start, and it has not come up since.
+    pub is_failing: bool,
     pub is_terminating: bool,
+    /// Kubernetes' reason why the pod does not run.
+    pub trouble: Option<String>,
     /// The pod was made from an earlier template of its StatefulSet.
     pub is_outdated: bool,
+    pub returns: Option<Return>,
     /// The pod has the label of the budget that allows one eviction at a time. The other budget allows none.
     pub is_in_shared_budget: bool,
     /// `None` if no node can tell.
@@ -35,6 +53,8 @@ pub(crate) struct Policy {
 pub(crate) struct Release {
     /// In the order of replacement.
     pub pods: Vec<Pod>,
+    /// The checksums of the StatefulSets' pod templates.
+    pub templates: Vec<String>,
     /// The sum of the StatefulSets' replicas.
     pub pods_wanted: usize,
     pub policy: Policy,
@@ -70,12 +90,16 @@ impl Release {
         if let Some(pod) = broken().find(yields_to_force).filter(|_| self.policy.force) {
             return Step::Delete(pod);
         }
+        // A rollback must heal a cluster that has also lost a machine, so it waits for no other pod.
+        if let Some(pod) = broken().find(|pod| self.may_return(pod, unchanged_for)) {
+            return Step::Delete(pod);
+        }
         if self.pods.len() != self.pods_wanted {
             return Step::Wait(format!("there are {} pods instead of {}", self.pods.len(), self.pods_wanted));
         }
         // A new pod that does not get ready may show that the new template is wrong, so no further pod gets it.
         if let Some(pod) = unready().find(|pod| pod.is_terminating || !pod.is_outdated) {
-            return Step::Wait(format!("pod {} is not ready", pod.name));
+            return Step::Wait(unreadiness(pod, unchanged_for));
         }
         let Some(next) = self.pods.iter().find(|pod| pod.is_outdated) else { return Step::Done };
         if let Some(pod) = broken().find(|pod| self.can_stop(pod)) {
@@ -88,8 +112,31 @@ impl Release {
         }
     }
 
+    /// Tells whether an unready pod may get its proven template back now.
+    fn may_return(&self, pod: &Pod, unchanged_for: Duration) -> bool {
+        // A template may have stopped working, as with an old image after a finalized upgrade.
+        let target_fails = self.pods.iter().any(|other| !other.is_outdated && other.is_failing);
+        pod.returns.is_some_and(|kind| match pod.verdict {
+            _ if kind == Return::FromProven && target_fails => false,
+            _ if !pod.is_running => true,
+            Some(_) => self.can_stop(pod) && unchanged_for >= VERDICTS_SETTLE,
+            // Without a quorum, only the pod that may have caused its loss is suspect.
+            None => kind == Return::FromUnproven,
+        })
+    }
+
     fn can_stop(&self, pod: &Pod) -> bool {
         pod.verdict.is_some_and(|verdict| verdict.can_stop(self.policy.allow_downtime))
+    }
+}
+
+fn unreadiness(Pod { name, trouble, is_terminating, .. }: &Pod, unchanged_for: Duration) -> String {
+    match trouble {
+        _ if *is_terminating && unchanged_for >= STUCK_AFTER => format!(
+            "pod {name} is not ready, and does not end; if its machine is lost for good, `kubectl delete node` frees it"
+        ),
+        Some(reason) => format!("pod {name} is not ready ({reason})"),
+        None => format!("pod {name} is not ready"),
     }
 }
 
@@ -107,19 +154,25 @@ pub(crate) fn obstacle(Pod { name, node, verdict, .. }: &Pod) -> String {
 mod tests {
     use super::*;
 
-    /// Each word is a pod: `o`utdated, `r`eady, `t`erminating, must `w`ait, causes `d`owntime, `?` for no verdict.
+    /// Each word is a pod: `o`utdated, `r`eady, `t`erminating, must `w`ait, causes `d`owntime, `?` for no verdict,
+    /// `x` if it does not run, `f`ailing, and returning from a `p`roven or an `u`nproven template.
     fn release(pods: &str, force: bool) -> Release {
         let pod = |(node, word): (i32, &str)| Pod {
             node,
             is_outdated: word.contains('o'),
             is_ready: word.contains('r'),
+            is_running: !word.contains('x'),
+            is_failing: word.contains('f'),
             is_terminating: word.contains('t'),
+            returns: [('p', Return::FromProven), ('u', Return::FromUnproven)]
+                .into_iter()
+                .find_map(|(letter, kind)| word.contains(letter).then_some(kind)),
             verdict: (!word.contains('?'))
                 .then(|| StopVerdict { must_wait: word.contains('w'), causes_downtime: word.contains('d') }),
             ..Pod::default()
         };
         let policy = Policy { allow_downtime: false, force, pause: Duration::from_secs(10) };
-        Release { pods: (0..).zip(pods.split(' ')).map(pod).collect(), pods_wanted: 3, policy }
+        Release { pods: (0..).zip(pods.split(' ')).map(pod).collect(), templates: Vec::new(), pods_wanted: 3, policy }
     }
 
     #[test]
@@ -139,6 +192,18 @@ mod tests {
             ("or? ? ?", true, 99, "wait"),
             ("orw ow ow", true, 59, "wait"),
             ("orw ow ow", true, 60, "delete 1"),
+            // Rollbacks, while the machine of pod 0 is away.
+            ("? ? oux?", false, 0, "delete 2"),
+            ("? ? ou?", false, 0, "delete 2"),
+            ("t? op? opx?", false, 0, "delete 2"),
+            ("t? op? ?", false, 99, "wait"),
+            ("- rw ou", false, 4, "wait"),
+            ("- rw ou", false, 5, "delete 2"),
+            ("- rw ouw", false, 99, "wait"),
+            ("fx? ? oux?", false, 0, "delete 2"),
+            // A rebooted pod keeps its old template while the new one fails.
+            ("ox? o? fx?", false, 99, "wait"),
+            ("opx? op? fx?", false, 99, "wait"),
         ] {
             let release = release(pods, force);
             let step = match release.next_step(Duration::from_secs(seconds)) {
