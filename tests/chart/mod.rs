@@ -1,6 +1,7 @@
 //! Renders the Helm chart, and checks the probe on which its rolling updates rely.
 
 mod can_stop;
+mod restarts;
 
 use crate::support::metrics::get;
 use crate::support::{Cluster, Finished, HIGHWATER, have, run, shell, wait_for};
@@ -16,7 +17,9 @@ const ALL_OPTIONS: &str = "tls.secretName=tls,tls.certManager.issuerRef.name=ca,
     monitoring.serviceMonitor.enabled=true,monitoring.rules.enabled=true,controllers.dedicated=true,\
     serviceAccount.annotations.role=records,persistence.extraDisks[0].name=second,persistence.extraDisks[0].size=1Ti,\
     sidecars[0].name=shipper,sidecars[0].image=shipper,initContainers[0].name=tune,initContainers[0].image=tune,\
-    ingress.host=console.example.com,ingress.tlsSecretName=console";
+    ingress.host=console.example.com,ingress.tlsSecretName=console,\
+    listeners.old.port=9192,listeners.old.protocol=PLAINTEXT,listeners.wan.port=9196,listeners.wan.external=true,\
+    apply.topics[0].name=orders,apply.secrets[0]=shop";
 
 fn have_helm() -> bool {
     have(&format!("{TOOLS}/helm"), &["version"])
@@ -51,6 +54,9 @@ fn the_chart_renders_with_its_defaults_and_with_all_options() {
         "image: tune\n",
         "- host: \"console.example.com\"\n",
         ",console.example.com\"\n",
+        " old 9192 PLAINTEXT false\n",
+        " wan 9196 SASL_SSL true none\n",
+        "mountPath: /secrets/shop",
     ] {
         assert!(rendered.contains(expected), "{expected} is missing in:\n{rendered}");
     }
@@ -87,9 +93,45 @@ fn the_chart_refuses_wrong_and_unsafe_values() {
         ("auth.users[0].name=a,auth.users[0].secretName=a", "set auth.enabled"),
         ("admin.tokenSecretName=tokens", "set tls.secretName"),
         ("tls.clientAuth=required", "set tls.secretName"),
+        ("tls.secretName=tls,tls.clientAuth=required,external.type=NodePort", "set external.host"),
+        ("tls.secretName=tls,tls.clientAuth=required,external.type=LoadBalancer", "set external.host"),
+        (
+            "tls.secretName=tls,tls.clientAuth=required,external.type=NodePort,external.host=a,\
+          listeners.wan.port=9196,listeners.wan.protocol=PLAINTEXT,listeners.wan.external=true",
+            "listener wan",
+        ),
+        ("listeners.secure.port=9192,listeners.secure.protocol=SSL", "set tls.secretName"),
+        ("listeners.second.port=9093", "port 9093 already"),
+        ("listeners.admin.port=9192", "another name"),
+        ("listeners.internal.port=9192", "/listeners/internal"),
+        ("listeners.internal.clientAuth=required", "has no TLS"),
+        ("listeners.wan.port=9196,listeners.wan.external=true", "set external.type"),
+        ("resources.limits.memory=512m", "256Mi or more"),
+        ("resources.requests.memory=2GB", "like 512Mi"),
+        ("apply.topics[0].name=false", "/apply/topics/0/name"),
     ] {
         let refused = helm(&["template"], values);
         assert!(!refused.ok() && refused.stderr().contains(advice), "{values}: {}", refused.stderr());
+    }
+}
+
+#[test]
+fn a_node_has_a_memory_limit_that_fits_its_request() {
+    if !have_helm() {
+        return;
+    }
+    for (values, limit) in [
+        ("replicas=3", Some("1Gi")),
+        ("resources.requests.memory=1.5G", Some("1.5G")),
+        ("resources.requests.memory=100Mi", Some("256Mi")),
+        ("resources.limits.memory=3Gi", Some("3Gi")),
+        ("limitMemory=false", None),
+    ] {
+        let rendered = helm(&["template", "--show-only", "templates/statefulset.yaml"], values).stdout();
+        let node = rendered.split_once("- name: highwater\n").expect("the node's container").1;
+        let node = node.split_once("- name: budget\n").expect("the sidecar").0;
+        let found = node.split_once("limits:").and_then(|(_, limits)| limits.split_whitespace().nth(1));
+        assert_eq!(found, limit, "{values}");
     }
 }
 

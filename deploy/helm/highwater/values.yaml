@@ -53,12 +53,14 @@ persistence:
   #   - {name: second, size: 500Gi, storageClass: fast}
   extraDisks: []
 
-# A CPU limit stalls a node for whole periods, and the page cache counts towards a memory limit. So there are none.
-# With limits.memory, a node keeps within that limit; see docs/sizing.md.
+# There is no CPU limit, because it would stall a node for whole periods. A node keeps within its memory limit, and uses
+# the rest of it as page cache; see docs/sizing.md.
 resources:
   requests:
     cpu: 500m
     memory: 1Gi
+# Without limits.memory, the limit equals the request, and is at least 256Mi. This applies to controllers too.
+limitMemory: true
 
 # `required` puts each pod on a Kubernetes node of its own. `preferred` also starts on fewer nodes.
 antiAffinity: required
@@ -87,6 +89,8 @@ disruptionBudget:
 # The pause of a rolling update after a pod is in sync. Its leaderships return meanwhile.
 minReadySeconds: 10
 terminationGracePeriodSeconds: 60
+# How long the cluster's DNS caches keep an address. A new pod stays hidden from clients until they have expired.
+dnsCacheSeconds: 30
 
 # These meet the restricted level of the Pod Security Standards. On OpenShift, set the three ids to null.
 podSecurityContext:
@@ -109,6 +113,16 @@ networkPolicy:
   # NetworkPolicy peers that may reach the admin port. Default: everybody.
   adminFrom: []
 
+# The listeners for Kafka clients. `internal` has port 9092, and `external` has 9096 if there is outside access. These two
+# take only `protocol` and `clientAuth`. Any other name adds a listener.
+#   secure:
+#     port: 9192
+#     protocol: SASL_SSL   # PLAINTEXT, SSL or SASL_SSL. Default: follows tls.secretName and auth.enabled.
+#     clientAuth: none     # Default: tls.clientAuth.
+#     external: false      # Puts the port into the Services for outside access.
+#     firstNodePort: 0     # As external.firstNodePort.
+listeners: {}
+
 # Access for clients outside Kubernetes: one Service for each pod, and one for bootstrapping.
 external:
   # None, NodePort or LoadBalancer.
@@ -125,6 +139,8 @@ external:
   tlsSecretName: ""
   # Confirms that clients from outside need neither a login nor a certificate.
   allowAnonymous: false
+  # Confirms TLS without `host`. The certificate must then name the assigned addresses, or clients must not verify them.
+  allowAssignedHost: false
 
 tls:
   # A Secret with the nodes' certificate, key and CA. It turns on TLS for clients and between nodes.
@@ -177,6 +193,23 @@ auth:
   users: []
   # Each installation and upgrade adds these ACLs, such as "shop may produce to topic orders".
   acls: []
+
+# Each installation and upgrade runs `highwater apply` with this state. See docs/operate/declare.md.
+apply:
+  # These have the form of the same keys in a file, and so have groups, cluster, quotas and schemas.
+  #   - {name: orders, partitions: 6, configs: {retention.ms: 604800000}}
+  topics: []
+  acls: []
+  #   - {name: shop, password: {file: /secrets/shop-login/password}}
+  users: []
+  # Whole files by their names, such as Strimzi's: --set-file 'apply.files.topics\.yaml=topics.yaml'
+  files: {}
+  # The Secrets with passwords. Each key appears as /secrets/NAME/KEY.
+  secrets: []
+  # Deletes the objects that this release has declared before, and declares no longer.
+  prune: false
+  # Consents to changes that lose records. Set it to false again afterwards.
+  allowLoss: false
 
 # Both need the Prometheus Operator. `labels` must match the selectors of your Prometheus.
 monitoring:

@@ -4,10 +4,13 @@
 #   before: empties the brokers from REPLICAS on, and takes the votes of the nodes that leave. With CHECK, it also
 #           demands that each node can stop. If it fails, Helm changes nothing.
 #   after:  gives the votes to VOTERS nodes from FIRST_VOTER on, forgets the nodes that left, and sets users and ACLs.
+#   apply:  makes the cluster match the files in /declared.
 set -euo pipefail
 
 # Dedicated controllers have the ids from this one on.
 FIRST_CONTROLLER=1000
+# The exit code with which `highwater apply` asks for another try.
+MAY_PASS=4
 VOTERS_END=$((FIRST_VOTER + VOTERS))
 
 host_of() {
@@ -84,12 +87,24 @@ no_broker_is_down() {
     awk -v end="$REPLICAS" '$1 ~ /^[0-9]+$/ && $1 < end && $2 != "alive" { print "broker " $1 " is down"; exit 1 }'
 }
 
+# Refuses a broken cluster, unless all pods have been ready with these values before. Such a change is the same as a
+# rollback, and a revert in Git must heal as a rollback does.
+tolerate_only_return() {
+  local template
+  for template in $TEMPLATES; do
+    [[ " ${PROVEN_TEMPLATES:-} " = *" $template "* ]] || refuse_broken "$1"
+  done
+  [ -z "${members:-}" ] || [ -z "$(leaving_nodes)" ] || refuse_broken "$1"
+  echo "$1, but the pods have worked with these values before"
+}
+
 check_nodes() {
   local id
   [ -n "${CHECK:-}" ] || return 0
-  retry 10 no_broker_is_down || refuse_broken "a broker is down"
+  retry 10 no_broker_is_down || { tolerate_only_return "a broker is down" && return; }
   for id in $(staying_nodes); do
-    highwater broker can-stop "$id" --wait 15s --allow-downtime || refuse_broken "node $id cannot stop now"
+    highwater broker can-stop "$id" --wait 15s --allow-downtime ||
+      { tolerate_only_return "node $id cannot stop now" && return; }
     [ "$CHECK" != strict ] || highwater broker can-stop "$id" --wait 3s || refuse_downtime "node $id is always needed"
   done
 }
@@ -97,9 +112,11 @@ check_nodes() {
 before() {
   emptied=
   highwater help broker can-stop >/dev/null || refuse "this chart needs an image of release 0.5 or later"
+  # Argo CD runs this hook before the installation too.
+  [ -n "${HAS_FORMED:-}" ] || getent hosts "$POD_PREFIX-nodes" >/dev/null || exit 0
   [ "${CHECK:-} $VOTERS" != "strict 1" ] || refuse_downtime "the only voter would restart"
   if ! retry 6 find_cluster; then
-    [ -z "${CHECK:-}" ] || refuse_broken "the cluster does not answer"
+    [ -z "${CHECK:-}" ] || tolerate_only_return "the cluster does not answer"
     # Only a change that keeps all pods can do without the cluster.
     getent hosts "$(host_of "$REPLICAS")" >/dev/null ||
       { ((FIRST_VOTER > 0)) && getent hosts "$(host_of "$VOTERS_END")" >/dev/null; } || exit 0
@@ -132,10 +149,26 @@ after() {
   [ -z "$ACLS" ] || retry 60 add_acls
 }
 
+# Pods start or restart meanwhile, so failures that may pass are repeated.
+apply() {
+  local code deadline=$((SECONDS + 1800))
+  retry 1800 read_members
+  while :; do
+    code=0
+    # shellcheck disable=SC2086 # The flags are words.
+    highwater apply -f /declared --secrets /secrets --name "$SET_NAME" $APPLY_FLAGS || code=$?
+    ((code == MAY_PASS && SECONDS < deadline)) || break
+    sleep 2
+  done
+  [ "$code" = 0 ] || echo "the values under apply were not applied. The chart's word for --yes is apply.allowLoss" >&2
+  return "$code"
+}
+
 # As process 1 the shell needs a handler for SIGTERM, and it runs one only while it waits for a background job.
 trap 'exit 143' TERM
 case $1 in
   before) before & ;;
   after) after & ;;
+  apply) apply & ;;
 esac
 wait "$!"

@@ -1,6 +1,7 @@
-{{/* The pod template of a StatefulSet. Takes `root`, and the `set` from highwater.sets. */}}
+{{/* The pod template of a StatefulSet. Takes `root`, the `set` from highwater.sets, and perhaps its `checksum`. */}}
 {{- define "highwater.nodePod" -}}
 {{- $set := .set -}}
+{{- $checksum := .checksum -}}
 {{- $settings := include "highwater.sharedSettings" . -}}
 {{- $labels := include "highwater.setLabels" . -}}
 {{- with .root -}}
@@ -10,6 +11,11 @@
 {{- $isExternal := and $set.isBroker (ne .Values.external.type "None") -}}
 {{- $hasSchemas := and $set.isBroker (.Values.schemaRegistry).enabled -}}
 {{- $extraDisks := rest $set.disks -}}
+{{- $listeners := include "highwater.listeners" . | fromYamlArray -}}
+{{- $further := list -}}
+{{- range $listeners }}{{ if and .isFurther $set.isBroker }}{{ $further = append $further . }}{{ end }}{{ end -}}
+{{- $hasOwnTmp := false -}}
+{{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $hasOwnTmp = true }}{{ end }}{{ end -}}
 metadata:
   labels:
     {{- $labels | nindent 4 }}
@@ -19,10 +25,15 @@ metadata:
     {{- include "highwater.entries" .Values.podLabels | trim | nindent 4 }}
   annotations:
     kubectl.kubernetes.io/default-container: highwater
-    checksum/config: {{ print $settings (.Files.Get "files/prepare.sh") | sha256sum | quote }}
+    {{- with $checksum }}
+    checksum/template: {{ quote . }}
+    {{- end }}
     {{- include "highwater.entries" .Values.podAnnotations | trim | nindent 4 }}
 spec:
   {{- include "highwater.podSpec" . | nindent 2 }}
+  {{- with .Values.tolerations }}
+  tolerations: {{- toYaml . | nindent 4 }}
+  {{- end }}
   serviceAccountName: {{ $name }}
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
   affinity:
@@ -54,19 +65,35 @@ spec:
   initContainers:
     - name: prepare
       {{- include "highwater.container" . | nindent 6 }}
-      command: [bash, /etc/highwater/chart/prepare.sh]
+      # The script and the settings stand in the pod, so that it keeps those of its own revision after a reboot.
+      command:
+        - bash
+        - -c
+        - |
+          {{- .Files.Get "files/prepare.sh" | trim | nindent 10 }}
+        - prepare
       env:
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: POD_DOMAIN, value: {{ include "highwater.podDomain" . | quote }}}
+        - name: SHARED_SETTINGS
+          value: |
+            {{- $settings | replace "$" "$$" | nindent 12 }}
+        {{- with $further }}
+        - name: FURTHER_LISTENERS
+          value: |
+            {{- range . }}
+            {{ list .name (int .port) .protocol .isExternal .clientAuth | join " " | trim }}
+            {{- end }}
+        {{- end }}
         {{- if .Values.racks.enabled }}
         - {name: RACK_LABEL, value: {{ quote .Values.racks.nodeLabel }}}
         {{- end }}
         {{- if $hasSchemas }}
         - {name: SCHEMA_PROTOCOL, value: {{ include "highwater.kafkaProtocol" . | quote }}}
-        {{- if .Values.tls.secretName }}
-        - {name: SCHEMA_CLIENT_AUTH, value: {{ quote .Values.tls.clientAuth }}}
+        {{- with (first $listeners).clientAuth }}
+        - {name: SCHEMA_CLIENT_AUTH, value: {{ quote . }}}
         {{- end }}
         {{- end }}
         {{- if $isExternal }}
@@ -77,7 +104,7 @@ spec:
         {{- end }}
       resources: {{- toYaml $set.resources | nindent 8 }}
       volumeMounts:
-        - {name: chart, mountPath: /etc/highwater/chart, readOnly: true}
+        - {name: highwater-tmp, mountPath: /tmp}
         - {name: run, mountPath: /run/highwater}
         {{- range $extraDisks }}
         - {name: {{ quote .name }}, mountPath: /var/lib/highwater-disks/{{ .name }}}
@@ -99,9 +126,17 @@ spec:
         - bash
         - -c
         - |
-          # Release 0.5 would refuse the variable.
-          case $(highwater --version) in *" 0.5."*) unset HIGHWATER_EXISTING_CLUSTER ;; esac
+          {{- /* Kubernetes takes some seconds to publish an address. */}}
+          {{- $wait := dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
+          left=$(({{ eq $wait 0 | ternary 0 (add $wait 5) }} + $(</run/highwater/addressed-at) - $(cut -d . -f 1 /proc/uptime)))
+          ((left <= 0 || left > 600)) || export HIGHWATER_KAFKA_HIGHWATER_DNS_CACHE_MS=${left}000
+          # Release 0.5 would refuse the variables.
+          case $(highwater --version) in
+            *" 0.5."*) unset HIGHWATER_EXISTING_CLUSTER HIGHWATER_KAFKA_HIGHWATER_DNS_CACHE_MS ;;
+          esac
           exec highwater serve --config /run/highwater/highwater.toml
+      # Commands in `kubectl exec` write their files here.
+      workingDir: /tmp
       env:
         - name: HIGHWATER_EXISTING_CLUSTER
           {{- with .Values.existingCluster }}
@@ -128,6 +163,9 @@ spec:
         {{- if $isExternal }}
         - {name: external, containerPort: 9096}
         {{- end }}
+        {{- range $further }}
+        - {name: {{ quote .portName }}, containerPort: {{ int .port }}}
+        {{- end }}
       # /healthz passes while the node recovers its logs, waits for a quorum or catches up.
       startupProbe:
         httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
@@ -151,6 +189,9 @@ spec:
         - {name: {{ quote .name }}, mountPath: /var/lib/highwater-disks/{{ .name }}}
         {{- end }}
         - {name: run, mountPath: /run/highwater, readOnly: true}
+        {{- if not $hasOwnTmp }}
+        - {name: highwater-tmp, mountPath: /tmp}
+        {{- end }}
         {{- if .Values.tls.secretName }}
         - {name: tls, mountPath: /etc/highwater/tls, readOnly: true}
         {{- end }}
@@ -160,12 +201,39 @@ spec:
         {{- with .Values.extraVolumeMounts }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+    {{- if .Values.disruptionBudget.enabled }}
+    - name: budget
+      {{- include "highwater.container" . | nindent 6 }}
+      # Process 1 ignores SIGTERM unless it has a handler. Release 0.5 lacks the command.
+      command:
+        - bash
+        - -c
+        - |
+          trap exit TERM
+          case $POD_IP in *:*) local='[::1]' ;; *) local=127.0.0.1 ;; esac
+          case $(highwater --version) in
+            *" 0.5."*) sleep infinity & ;;
+            *) highwater kubernetes sidecar "$POD_NAME" {{ $name }} "{{ lower $scheme }}://$local:9094" & ;;
+          esac
+          wait "$!"
+      env:
+        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+      {{- /* A pod keeps the class Guaranteed only if all its containers have equal requests and limits. */}}
+      {{- $hasCpuLimit := not (empty ($set.resources.limits).cpu) }}
+      resources:
+        requests: {cpu: {{ $hasCpuLimit | ternary "100m" "10m" }}, memory: 48Mi}
+        limits: { {{- if $hasCpuLimit }}cpu: 100m, {{ end }}memory: 48Mi}
+      volumeMounts:
+        - {name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+    {{- end }}
     {{- with .Values.sidecars }}
     {{- include "highwater.extraContainers" (dict "root" $root "containers" .) | nindent 4 }}
     {{- end }}
   volumes:
-    - name: chart
-      configMap: {name: {{ $set.name }}}
+    # It has no sizeLimit, because the kubelet would evict the pod for a large file.
+    - name: highwater-tmp
+      emptyDir: {}
     - name: run
       emptyDir: {medium: Memory, sizeLimit: 1Mi}
     {{- with .Values.tls.secretName }}
@@ -186,8 +254,8 @@ spec:
     - name: tokens
       secret: {secretName: {{ quote . }}, defaultMode: 0440}
     {{- end }}
-    {{- if include "highwater.asksApiServer" . }}
-    # Only the init container mounts the token.
+    {{- if or (include "highwater.asksApiServer" .) .Values.disruptionBudget.enabled }}
+    # The node's own container does not mount the token.
     {{- include "highwater.tokenVolume" . | nindent 4 }}
     {{- end }}
     {{- with .Values.extraVolumes }}
@@ -203,6 +271,11 @@ spec:
 {{- $all = append $all (set (deepCopy .) "securityContext" (.securityContext | default $.root.Values.securityContext)) -}}
 {{- end -}}
 {{- toYaml $all -}}
+{{- end -}}
+
+{{/* Names a pod template. Takes `root` and `set`. The guard notes the templates with which all pods were ready. */}}
+{{- define "highwater.templateChecksum" -}}
+{{ include "highwater.nodePod" . | sha256sum | trunc 16 }}
 {{- end -}}
 
 {{/* Changes whenever the guard has new work, so that its Deployment rolls out with the nodes. */}}

@@ -11,6 +11,9 @@ metadata:
   name: {{ include "highwater.name" $ }}{{ $isShared | ternary "" "-held" }}
   namespace: {{ quote $.Release.Namespace }}
   labels: {{- include "highwater.labels" $ | nindent 4 }}
+  annotations:
+    # The pods' sidecars read this.
+    highwater/allow-downtime: {{ ($.Values.updates).allowDowntime | default false | quote }}
 spec:
   maxUnavailable: {{ $isShared | ternary 1 0 }}
   # An unready pod may still vote, or have the last in-sync replica.

@@ -34,11 +34,15 @@ spec:
     statefulset.kubernetes.io/pod-name: {{ $owner }}
     {{- end }}
   ports:
-    - name: kafka
-      port: 9096
-      targetPort: external
-      {{- with $external.firstNodePort }}
+    {{- range include "highwater.listeners" $ | fromYamlArray }}
+    {{- if .isExternal }}
+    - name: {{ .isFurther | ternary .name "kafka" | quote }}
+      port: {{ int .port }}
+      targetPort: {{ quote .portName }}
+      {{- with .firstNodePort }}
       nodePort: {{ add . 1 $id }}
       {{- end }}
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}

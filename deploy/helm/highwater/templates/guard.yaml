@@ -1,11 +1,10 @@
 {{- $name := printf "%s-guard" (include "highwater.name" .) -}}
 {{- $sets := list -}}
-{{- $pods := list -}}
-{{- range $set := include "highwater.sets" . | fromYamlArray -}}
-{{- $sets = append $sets $set.name -}}
-{{- range until (int $set.replicas) }}{{ $pods = append $pods (printf "%s-%d" $set.name (add $set.first .)) }}{{ end -}}
-{{- end -}}
-# The guard notes here that the cluster has formed. The chart renders no data, so no upgrade and no sync resets the note.
+{{- range include "highwater.sets" . | fromYamlArray }}{{ $sets = append $sets .name }}{{ end -}}
+{{- $pods := include "highwater.podNames" . -}}
+{{- $checker := include "highwater.checker" (dict "root" . "phase" "guard") | fromJson -}}
+# The guard notes here that the cluster has formed, and which pod templates have worked. The chart renders no data, so
+# no upgrade and no sync resets the notes.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -31,8 +30,8 @@ rules:
   - {apiGroups: [""], resources: [configmaps], verbs: [get, patch], resourceNames: [{{ quote $name }}]}
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: {{ toJson $sets }}}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
-  - {apiGroups: [""], resources: [pods], verbs: [patch, delete], resourceNames: {{ toJson $pods }}}
-  - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: {{ toJson $pods }}}
+  - {apiGroups: [""], resources: [pods], verbs: [patch, delete], resourceNames: {{ $pods }}}
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create], resourceNames: {{ $pods }}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -52,7 +51,15 @@ metadata:
   labels: {{- include "highwater.labels" . | nindent 4 }}
 spec:
   replicas: 1
-  strategy: {type: Recreate}
+  # Recreate would wait for an old guard on a lost machine. Two guards do no harm: each acts only on its own revision.
+  strategy:
+    type: RollingUpdate
+    {{- if semverCompare ">=4.0.0-0" .Capabilities.HelmVersion.Version }}
+    rollingUpdate: {maxSurge: 0, maxUnavailable: 1}
+    {{- else }}
+    # Helm 3's --wait would not wait for a pod that may be unavailable.
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+    {{- end }}
   # The guard is ready once all nodes are updated, which may take hours. This number turns the deadline off.
   progressDeadlineSeconds: 2147483647
   revisionHistoryLimit: 1
@@ -70,14 +77,23 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      {{- include "highwater.podSpec" . | nindent 6 }}
+      {{- include "highwater.helperSpec" . | nindent 6 }}
       serviceAccountName: {{ $name }}
       # The guard has nothing to save.
       terminationGracePeriodSeconds: 1
-      {{- with .Values.nodeAffinity }}
       affinity:
+        {{- with .Values.nodeAffinity }}
         nodeAffinity: {{- toYaml . | nindent 10 }}
-      {{- end }}
+        {{- end }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "highwater.memberLabels" . | nindent 20 }}
+      # No pod is replaced while this check fails.
+      initContainers: {{- list $checker.container | toYaml | nindent 8 }}
       containers:
         - name: guard
           {{- include "highwater.container" . | nindent 10 }}
@@ -98,3 +114,4 @@ spec:
             - {name: service-account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       volumes:
         {{- include "highwater.tokenVolume" . | nindent 8 }}
+        {{- toYaml $checker.volumes | nindent 8 }}

@@ -13,7 +13,17 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "highwater.releaseLabels" . | nindent 14 }}
-    - ports: [{port: 9092}, {port: 9096}{{ if (.Values.schemaRegistry).enabled }}, {port: 8081}{{ end }}]
+    - ports:
+        - {port: 9092}
+        - {port: 9096}
+        {{- range include "highwater.listeners" . | fromYamlArray }}
+        {{- if .isFurther }}
+        - {port: {{ int .port }}}
+        {{- end }}
+        {{- end }}
+        {{- if (.Values.schemaRegistry).enabled }}
+        - {port: 8081}
+        {{- end }}
     - ports: [{port: 9094}]
       {{- with .Values.networkPolicy.adminFrom }}
       from: {{- toYaml . | nindent 8 }}

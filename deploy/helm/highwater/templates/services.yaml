@@ -9,6 +9,11 @@ spec:
   selector: {{- include "highwater.nodeLabels" . | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
+    {{- range include "highwater.listeners" . | fromYamlArray }}
+    {{- if and .isFurther (not .isExternal) }}
+    - {name: {{ quote .name }}, port: {{ int .port }}, targetPort: {{ quote .portName }}}
+    {{- end }}
+    {{- end }}
     - {name: admin, port: 9094, targetPort: admin}
     {{- if (.Values.schemaRegistry).enabled }}
     - {name: schemas, port: 8081, targetPort: schemas}

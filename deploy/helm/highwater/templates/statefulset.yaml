@@ -10,6 +10,7 @@ metadata:
   labels: {{- include "highwater.labels" $ | nindent 4 }}
   annotations:
     checksum/pods: {{ sha256sum $pod | quote }}
+    highwater/between-nodes: {{ include "highwater.betweenNodes" $ | quote }}
     # The guard reads these.
     checksum/release: {{ include "highwater.releaseChecksum" $ | quote }}
     highwater/allow-downtime: {{ ($.Values.updates).allowDowntime | default false | quote }}
@@ -32,7 +33,7 @@ spec:
   selector:
     matchLabels: {{- include "highwater.setLabels" $both | nindent 6 }}
   template:
-    {{- $pod | nindent 4 }}
+    {{- include "highwater.nodePod" (dict "root" $ "set" $set "checksum" (include "highwater.templateChecksum" $both)) | nindent 4 }}
   volumeClaimTemplates:
     {{- range $set.disks }}
     - apiVersion: v1

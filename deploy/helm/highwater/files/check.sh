@@ -1,0 +1,58 @@
+# shellcheck shell=bash
+# Follows prepare.sh, and checks that a broker could start with this revision. CHECK_PHASE says where it runs:
+#
+#   hook:  before Helm changes anything. It also calls the running nodes, and reads the declared state.
+#   guard: before the guard replaces a pod. All Secrets exist by then, and this works without hooks.
+
+look_up() { echo "${EXTERNAL_HOST:-outside}:9096" | tr -d '{}'; }
+
+refuse() {
+  echo "refused to change the release: $1. No pod was touched." >&2
+  exit 1
+}
+
+is_empty() { [ -z "$(ls "$1")" ]; }
+
+# Errors about these paths do not count. This pod lacks the volumes that are not Secrets or ConfigMaps.
+mapfile -t absent <<<"${UNMOUNTED_PATHS:-/nowhere}"
+flags=() is_strict=true
+if [ "$CHECK_PHASE" = hook ]; then
+  # An installation may bring its own Secrets, and has no pods to harm.
+  if [ -n "${FORCE:-}" ] || ! getent hosts "$NODES_SERVICE" >/dev/null; then
+    is_strict=
+  elif [[ $(highwater help config check) = *--peers* ]]; then
+    flags=(--peers)
+  fi
+fi
+
+advice='create it first. If this upgrade creates it, add --set updates.force=true'
+while read -r path source && [ -n "$path" ]; do
+  is_empty "$path" || continue
+  [ -z "$is_strict" ] || [ "$path" = "${ISSUED_PATH:-}" ] || refuse "$source is missing, or lacks its keys; $advice"
+  absent+=("$path")
+done <<<"${REQUIRED_VOLUMES:-}"
+for variable in ${REQUIRED_VARIABLES:-}; do
+  printenv "$variable" >/dev/null && continue
+  [ -z "$is_strict" ] || refuse "the source of $variable in extraEnv is missing; $advice"
+  echo "the configuration is not checked yet, because the source of $variable in extraEnv is missing"
+  exit
+done
+
+print_config >highwater.toml
+if [ -d /etc/highwater/tokens ] && ! is_empty /etc/highwater/tokens; then
+  print_token_hashes >admin-tokens
+else
+  absent+=(/run/highwater/admin-tokens)
+fi
+code=0
+report=$(highwater config check highwater.toml "${flags[@]}" 2>&1) || code=$?
+grep '^warning: ' <<<"$report" || true
+if [ "$code" != 0 ]; then
+  errors=$(grep '^error: ' <<<"$report" || echo "$report")
+  ! grep -vF "${absent[@]/#/-e}" <<<"$errors" >&2 || refuse "a node would not start with these values"
+fi
+
+if [ -d /declared ] && [[ " ${absent[*]}" != *" /secrets/"* ]]; then
+  highwater apply --check -f /declared --secrets /secrets || refuse "the values under apply are wrong"
+fi
+echo "a node can start with these values"
