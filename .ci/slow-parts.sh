@@ -4,7 +4,7 @@
 # These parts take a few minutes each, so each slice has one of them.
 short_parts=(chaos-queue properties chaos-link rustdoc chaos-tier features failovers)
 # These parts compile the broker again or run for long.
-long_parts=(tests full-load bugs seeds soak install chaos-bugs fuzz older-release image targets)
+long_parts=(tests full-load bugs seeds soak install chaos-bugs fuzz older-release image targets kubernetes)
 # shellcheck disable=SC2034 # .ci/slow reads it.
 all_parts=("${short_parts[@]}" "${long_parts[@]}")
 slices=14
@@ -77,6 +77,10 @@ play_part() { # NAME
       ;;
     image) run_ignored <<<"$image_test" ;;
     targets) .ci/targets ;;
+    kubernetes)
+      .ci/tools kubernetes
+      tests/chart/play "$logs/highwater" --released "$CARGO_TARGET_DIR/tmp/highwater-0.5.0" --directory "$logs"
+      ;;
     *) return 2 ;;
   esac
 }
