@@ -3,6 +3,8 @@
 //! A client that cannot reach a leader stalls, and cannot turn to another replica. Clients hear nothing of a fenced
 //! broker, so the broker stays fenced meanwhile. It also stays unready, so that a rolling restart stops no further node.
 
+use highwater_cluster::new_address;
+use highwater_cluster::node::ClusterMember;
 use highwater_config::general::DNS_CACHE;
 use highwater_config::node::NodeConfig;
 use highwater_ids::BrokerId;
@@ -10,7 +12,9 @@ use highwater_metadata::image::Image;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::{clock, threads};
 use highwater_telemetry::health::Health;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -27,6 +31,13 @@ impl DnsCaches {
     pub(crate) fn new(config: &NodeConfig, has_data: bool) -> DnsCaches {
         let expire_at = clock::now() + config.kafka.get(DNS_CACHE);
         DnsCaches { node: config.node_id, expire_at, is_returning: has_data }
+    }
+
+    /// Lets the other nodes reach this one at once.
+    pub(crate) fn bypass_between_nodes(self, node: &ClusterMember, config: &Arc<NodeConfig>, runtime: &Handle) {
+        if clock::now() < self.expire_at {
+            runtime.spawn(new_address::tell_all(node.clone(), config.clone(), self.expire_at));
+        }
     }
 
     /// Call this before the broker registers. A broker that has lost its disk returns too.

@@ -89,6 +89,7 @@ impl StartedParts {
         let admin_port = self.open_admin_port(protection).await?;
         let (recoverer, controller, replica_client) = self.start_quorum(registration.boot_id()).await?;
         let node = recoverer.node.clone();
+        dns_caches.bypass_between_nodes(&node, &self.config, self.control.handle());
         let (log_ends, share_leaders) = (replica_client.clone(), ReplicaClient::clone(&replica_client));
         let (watched, fatal) = (node.quorum.clone(), self.fatal.clone());
         self.control.handle().spawn(async move { fatal.send_replace(Some(watched.fatal().await)) });

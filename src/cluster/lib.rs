@@ -13,6 +13,7 @@
 //! a schedule's leader ─→ clocks ─→ ReadClock, at some other brokers
 //! the controller → membership: vote of a wiped node, lost learners ─→ handover ─→ Campaign, once it has lost its vote
 //! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
+//! a node that has just started ─→ new_address ─→ TellAddress, at all nodes, while DNS caches may be outdated
 //! a node, when the level rises ─→ format_guard: older releases must refuse its data directory
 //! the survivors of a lost majority ─→ recovery: a new history, from the newest of their metadata
 //! a node that another cluster misses ─→ second_cluster: must its own cluster stop?
@@ -40,6 +41,7 @@ pub mod joining;
 mod late_attempts;
 mod log_ends;
 mod membership;
+pub mod new_address;
 pub mod node;
 pub mod recovery;
 pub mod refill;

@@ -8,7 +8,7 @@ use super::late_attempts::LateAttempts;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
-use super::{disk_space, handicaps};
+use super::{disk_space, handicaps, new_address};
 use highwater_controller::controller::Controller;
 use highwater_controller::error::ControllerError;
 use highwater_controller::liveness::{self, Verdict};
@@ -140,6 +140,14 @@ impl cluster_server::Cluster for ClusterService {
             called_by: self.node.caller().unwrap_or_default(),
             saved_configs: (!request.get_ref().cluster_id.is_empty()).then(|| self.replicas.answer_saved_configs()),
         }))
+    }
+
+    async fn tell_address(&self, request: Request<TellAddressRequest>) -> Result<Response<TellAddressAnswer>, Status> {
+        self.node.cluster.check_if_given(&request.get_ref().cluster_id)?;
+        if let Some(connection) = request.extensions().get::<ConnectionInfo>() {
+            new_address::accept(request.get_ref(), connection.peer.address.ip());
+        }
+        Ok(Response::new(TellAddressAnswer {}))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinAnswer>, Status> {

@@ -30,3 +30,4 @@ pub mod stop;
 pub mod store;
 pub mod threads;
 pub mod tls;
+pub mod told_addresses;

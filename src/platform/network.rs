@@ -5,9 +5,9 @@ pub use crate::simulated::sockets::{TcpListener, TcpStream};
 #[cfg(not(feature = "simulation"))]
 pub use tokio::net::{TcpListener, TcpStream};
 
-use super::clock;
 use super::os::{Os, OsCalls};
 use super::simulated::if_simulated;
+use super::{clock, told_addresses};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -60,16 +60,31 @@ pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok(tokio::net::lookup_host((host, 0)).await?.map(|address| address.ip().to_canonical()).collect())
 }
 
+#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
+async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+    match told_addresses::find(address) {
+        Some(told) => Ok(vec![told]),
+        None => Ok(tokio::net::lookup_host(address).await?.collect()),
+    }
+}
+
+/// Returns this machine's address on the route to `address` ("host:port"). Sends nothing there.
+pub async fn source_towards(address: &str) -> io::Result<IpAddr> {
+    if_simulated!(|_| Err(io::ErrorKind::Unsupported.into()));
+    let peer = look_up(address).await?.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?;
+    let socket = socket2::Socket::new(socket2::Domain::for_address(peer), socket2::Type::DGRAM, None)?;
+    socket.connect(&peer.into())?;
+    Ok(socket.local_addr()?.as_socket().ok_or(io::ErrorKind::InvalidData)?.ip().to_canonical())
+}
+
 /// Connects to `address` ("host:port"), resolving the name anew each time: a container's address changes at restart.
 /// The addresses of a name share the timeout, so that a silent one does not hide the others.
-#[allow(clippy::disallowed_methods, reason = "only this module may call it")]
 pub async fn dial(address: &str, timeout: Duration) -> io::Result<TcpStream> {
     // The simulated network has no names.
     if_simulated!(|_| dial_address(address.parse().map_err(io::Error::other)?, timeout).await);
     let began = clock::now();
     let late = || io::Error::new(io::ErrorKind::TimedOut, format!("no connection to {address} within {timeout:?}"));
-    let found = tokio::time::timeout(timeout, tokio::net::lookup_host(address)).await.map_err(|_| late())??;
-    let found: Vec<SocketAddr> = found.collect();
+    let found = tokio::time::timeout(timeout, look_up(address)).await.map_err(|_| late())??;
     let mut failure = io::Error::new(io::ErrorKind::InvalidInput, format!("{address} has no IP address"));
     for (tried, one) in found.iter().enumerate() {
         let left = timeout.saturating_sub(clock::now().saturating_duration_since(began));
