@@ -130,7 +130,7 @@ impl AccessService {
         if issued_meanwhile.is_empty() { Ok(()) } else { self.submit(issued_meanwhile).await }
     }
 
-    async fn submit(&self, changes: Vec<AccessChange>) -> Result<(), Status> {
+    pub(crate) async fn submit(&self, changes: Vec<AccessChange>) -> Result<(), Status> {
         let results = self.parts.submit_items(Intent::ChangeAccess(changes)).await?;
         let Some(error) = results.iter().find_map(|result| result.as_ref().err()) else { return Ok(()) };
         let status = errors::of_intent(error);

@@ -55,10 +55,7 @@ impl Configs for ConfigsService {
         let noted = NotedLosses::of(&request);
         let (role, request) = (CallerRole::of(&request), request.into_inner());
         let names = Vec::from_iter(request.set.keys().chain(&request.unset));
-        // These decide which clients are trusted.
-        if let Some(name) = names.iter().find(|name| change_of(name) == Change::PerBroker) {
-            role.require(Role::Admin, &format!("changing {name}"))?;
-        }
+        check_role(role, &request)?;
         let image = self.parts.proven_image().await?;
         let change = change(&self.parts, &image, &request)?;
         let defaults = if change.resource == ConfigResource::BrokerDefault { names } else { Vec::new() };
@@ -80,6 +77,12 @@ impl Configs for ConfigsService {
         response.get_mut().losses = losses.map(|loss| loss.description).collect();
         Ok(response)
     }
+}
+
+/// The configs of TLS and logins need the role admin, because they decide which clients are trusted.
+pub(crate) fn check_role(role: CallerRole, request: &AlterConfigsRequest) -> Result<(), Status> {
+    let name = request.set.keys().chain(&request.unset).find(|name| change_of(name) == Change::PerBroker);
+    name.map_or(Ok(()), |name| role.require(Role::Admin, &format!("changing {name}")))
 }
 
 pub(crate) fn change(parts: &AdminParts, image: &Image, request: &AlterConfigsRequest) -> Result<ConfigChange, Status> {

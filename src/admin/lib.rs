@@ -18,6 +18,7 @@
 //! | `cluster`, `brokers`, `quorum`, `balance`, `access`, `quotas`, `configs`, `schemas` | the image; the controller |
 //! | `topics`, `records`, `reassignments`, `moves` | the image, and the replicas of partitions |
 //! | `groups`, `transactions`, `losses` | coordinators and leaders, on this node or on others |
+//! | `declared` | the image, the controller and `losses`, for many objects at once |
 //! | `mirrors` | the links' sources, and the brokers that copy them |
 //! | `audit`, `client_metrics` | all nodes |
 //! | `doctor` | the crate `doctor` |
@@ -34,6 +35,7 @@ mod brokers;
 mod client_metrics;
 mod cluster;
 mod configs;
+mod declared;
 mod doctor;
 mod events;
 pub mod gate;

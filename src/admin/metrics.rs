@@ -105,6 +105,7 @@ impl Metrics {
         mirrors::write(&page, &self.parts.mirror_copier, &image);
         highwater_quota::counts::write(&page);
         image.access.note_usage();
+        image.sets.note_usage();
         schemas::write(&page, &self.parts.registry, self.parts.quorum.stale_ms().is_none());
         highwater_telemetry::limits::write(&page);
         write_quorum(&page, &self.parts.quorum.status(), self.parts.quorum.stale_ms());

@@ -4,6 +4,7 @@ use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::access::quota::EntityName;
+use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
 use highwater_proto::admin::quotas_server::Quotas;
 use highwater_proto::admin::{
@@ -19,20 +20,7 @@ pub(crate) struct QuotasService {
 
 impl Quotas for QuotasService {
     async fn list(&self, _request: Request<ListQuotasRequest>) -> Reply<ListQuotasResponse> {
-        let name = |name: &Option<EntityName>| match name.as_ref()? {
-            EntityName::Default => Some(String::new()),
-            EntityName::Named(name) => Some(name.clone()),
-        };
-        let image = self.parts.image();
-        let quotas = image.access.quotas.iter().map(|(entity, values)| Quota {
-            entity: Some(QuotaEntity {
-                user: name(&entity.user),
-                client_id: name(&entity.client_id),
-                ip: name(&entity.ip),
-            }),
-            values: values.clone().into_iter().collect(),
-        });
-        Ok(Response::new(ListQuotasResponse { quotas: quotas.collect() }))
+        Ok(Response::new(ListQuotasResponse { quotas: all(&self.parts.image()) }))
     }
 
     async fn alter(&self, request: Request<AlterQuotasRequest>) -> Reply<AlterQuotasResponse> {
@@ -42,7 +30,23 @@ impl Quotas for QuotasService {
     }
 }
 
-fn change(request: AlterQuotasRequest) -> Result<AccessChange, InvalidQuota> {
+pub(crate) fn all(image: &Image) -> Vec<Quota> {
+    let name = |name: &Option<EntityName>| match name.as_ref()? {
+        EntityName::Default => Some(String::new()),
+        EntityName::Named(name) => Some(name.clone()),
+    };
+    let quotas = image.access.quotas.iter().map(|(entity, values)| Quota {
+        entity: Some(QuotaEntity {
+            user: name(&entity.user),
+            client_id: name(&entity.client_id),
+            ip: name(&entity.ip),
+        }),
+        values: values.clone().into_iter().collect(),
+    });
+    quotas.collect()
+}
+
+pub(crate) fn change(request: AlterQuotasRequest) -> Result<AccessChange, InvalidQuota> {
     let QuotaEntity { user, client_id, ip } = request.entity.unwrap_or_default();
     let parts = [(USER, &user), (CLIENT_ID, &client_id), (IP, &ip)].into_iter();
     let parts = parts.filter_map(|(kind, name)| Some((kind, Some(name.as_deref()?).filter(|name| !name.is_empty()))));

@@ -7,6 +7,7 @@ use super::brokers::BrokersService;
 use super::client_metrics::service::ClientMetricsService;
 use super::cluster::ClusterService;
 use super::configs::ConfigsService;
+use super::declared::service::{DeclaredService, REQUEST_BYTES_MAX};
 use super::doctor::DoctorService;
 use super::events::EventsService;
 use super::gate::protection::Protection;
@@ -192,7 +193,9 @@ async fn services(
     let doctor = DoctorService { config: parts.config.clone(), metrics: metrics.clone(), examiner: examiner.clone() };
     let tier = TierService::new(shared());
     let moves = MovesService::new(shared(), brokers.clone(), tier.clone(), examiner.clone());
+    let declared = api::declared_server::DeclaredServer::new(DeclaredService(losses.clone()));
     let routes = Routes::new()
+        .with(declared.max_decoding_message_size(REQUEST_BYTES_MAX))
         .with(api::cluster_server::ClusterServer::new(ClusterService { parts: shared() }))
         .with(api::quorum_server::QuorumServer::new(QuorumService { parts: shared() }))
         .with(api::recovery_server::RecoveryServer::new(RecoveryService(recoverer)))

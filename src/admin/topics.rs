@@ -64,19 +64,8 @@ impl Topics for TopicsService {
 
     async fn create(&self, request: Request<CreateTopicRequest>) -> Reply<CreateTopicResponse> {
         let request = request.into_inner();
-        let mut configs = BTreeMap::from_iter(request.configs);
-        config_edit::drop_defaults_above_level(&self.parts.image(), &mut configs);
-        let intent = Intent::CreateTopics {
-            topics: vec![TopicIntent {
-                name: request.name,
-                partitions: at_least_one("partitions", request.partitions)?,
-                replication_factor: i16::try_from(at_least_one("replication_factor", request.replication_factor)?)
-                    .map_err(|_| Status::invalid_argument("replication_factor is over 32767"))?,
-                assignments: None,
-                configs,
-            }],
-            validate_only: request.validate_only,
-        };
+        let validate_only = request.validate_only;
+        let intent = Intent::CreateTopics { topics: vec![new_topic(&self.parts.image(), request)?], validate_only };
         self.parts.proven_image().await?;
         let outcome = self.outcome(intent).await?.ok_or_else(errors::of_mismatch)?;
         Ok(Response::new(CreateTopicResponse {
@@ -125,6 +114,19 @@ impl Topics for TopicsService {
         let answer = elections::elect(&self.parts, request.into_inner()).await?;
         Ok(RefusedItems(answer.results.iter().filter(|result| result.refused.is_some()).count()).with(answer))
     }
+}
+
+pub(crate) fn new_topic(image: &Image, request: CreateTopicRequest) -> Result<TopicIntent, Status> {
+    let mut configs = BTreeMap::from_iter(request.configs);
+    config_edit::drop_defaults_above_level(image, &mut configs);
+    Ok(TopicIntent {
+        name: request.name,
+        partitions: at_least_one("partitions", request.partitions)?,
+        replication_factor: i16::try_from(at_least_one("replication_factor", request.replication_factor)?)
+            .map_err(|_| Status::invalid_argument("replication_factor is over 32767"))?,
+        assignments: None,
+        configs,
+    })
 }
 
 /// Checks a count. The default is −1 inside the broker, and an absent field in the admin API.

@@ -22,7 +22,8 @@ use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
 use highwater_metadata::image::hold::HoldPart;
-use highwater_metadata::intent::Intent;
+use highwater_metadata::intent::{Intent, IntentAnswer};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::clock;
 use highwater_proto::admin::{RestoreRequest, RestoreResponse, RestoreSummary};
@@ -194,6 +195,7 @@ async fn rebuild(
         claim::submit(cluster, BucketChange::RestorePartitions(partitions)).await?;
         progress.step("topics", done + 1, total).await;
     }
+    summary.warnings.extend(restore_sets(cluster, &source).await?);
     let marked = source.checkpoint.supplement.as_ref().map(|it| it.marked_groups.clone()).unwrap_or_default();
     let refusals = offsets::restore(cluster, restore::offsets(contents), marked, progress).await?;
     if let Some(reason) = refusals.values().next() {
@@ -210,6 +212,23 @@ async fn rebuild(
     summary.holds_deletions &= cluster.parts.image().holds(HoldPart::Cluster);
     summary.restored = true;
     Ok(summary)
+}
+
+/// Restores the sets of `highwater apply`. Returns a warning if this cluster cannot store them.
+async fn restore_sets(cluster: &TierCluster, source: &Source) -> Result<Option<String>, Status> {
+    let image = cluster.parts.image();
+    for change in source.checkpoint.supplement.iter().flat_map(|supplement| image.sets.restoring(&supplement.sets)) {
+        if let Err(refusal) = image.require(Feature::Sets) {
+            return Ok(Some(format!("the sets of `highwater apply` are not restored, because {refusal}")));
+        }
+        let name = change.name.clone();
+        if cluster.parts.submit(change.into()).await? != IntentAnswer::Done {
+            return Ok(Some(format!(
+                "the sets of `highwater apply` are restored only up to '{name}', which was refused"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 async fn open_secrets(bucket: &Bucket, source: &Source, request: &RestoreRequest) -> Result<Secrets, Status> {

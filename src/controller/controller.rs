@@ -219,6 +219,12 @@ impl Controller {
             Intent::ChangeHistory(encoded) => {
                 let change =
                     HistoryChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                if let Some(change) = change.set {
+                    let command = Command::from(change::Kind::Set(change));
+                    let _room = self.capacity.admit(&self.quorum, &command).await?;
+                    let (index, answer) = self.propose(command).await?;
+                    return Ok((index, one_result(answer)));
+                }
                 // A report of a fork that has not begun yet asks for one.
                 if !change.forks.is_empty() && change.forks.iter().all(|it| it.fork_epoch > it.leader_epoch) {
                     return self.elect_longest(&image, &change.forks).await;

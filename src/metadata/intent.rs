@@ -16,7 +16,7 @@ use super::tier_change::{DisksReport, TierChange};
 use super::voters::report::QuorumReport;
 use super::voters::request::{VoterChange, VoterError, VoterOutcome};
 use highwater_ids::*;
-use highwater_proto::metadata::{HistoryChange, LeadersChange};
+use highwater_proto::metadata::{HistoryChange, LeadersChange, SetChange};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -159,6 +159,12 @@ impl From<LeadersChange> for Intent {
 impl From<HistoryChange> for Intent {
     fn from(change: HistoryChange) -> Intent {
         Intent::ChangeHistory(change.encode_to_vec())
+    }
+}
+
+impl From<SetChange> for Intent {
+    fn from(change: SetChange) -> Intent {
+        HistoryChange { set: Some(change), ..HistoryChange::default() }.into()
     }
 }
 

@@ -118,6 +118,7 @@ features! {
     6 Resignations "eligible leaders with a full disk";
     /// Release 0.5 would not know that such a batch stands for lost state.
     6 BlankBatches "new replicas of internal topics that are damaged on all disks";
+    6 Sets "named sets of declared objects";
 }
 
 impl Feature {

@@ -47,6 +47,7 @@ pub mod purges;
 pub mod quorum;
 pub mod raft;
 pub mod schemas;
+pub mod sets;
 pub mod share_state;
 pub mod streams_group;
 pub mod tier_change;

@@ -60,6 +60,7 @@ impl Command {
                 Some(Kind::Hold(_)) => Some(Feature::Hold),
                 Some(Kind::History(_)) => Some(Feature::Forks),
                 Some(Kind::Leaders(_)) => Some(Feature::StoredPurges),
+                Some(Kind::Set(_)) => Some(Feature::Sets),
             },
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a request ─→ registry ─┬→ view: reads the image ─→ cache ─→ content: a text with its references and contract
-//!                        └→ register, deletion, settings, copy: plan a change from a view ─→ the controller
+//!                        └→ register, deletion, settings, copy, declared: plan a change from a view ─→ the controller
 //!
 //! a produce ─→ validation ─→ view        a record for people ─→ readable ─→ view
 //! another registry ─→ remote: its REST API │ journal: its topic ─→ copy
@@ -22,6 +22,7 @@ pub mod content;
 pub mod contract;
 pub mod copy;
 pub mod counts;
+pub mod declared;
 pub mod deletion;
 pub mod error;
 pub mod journal;

@@ -141,7 +141,7 @@ impl View {
     }
 
     /// Fails while the cluster cannot store schemas.
-    pub(crate) fn check_open(&self) -> Outcome<()> {
+    pub fn check_open(&self) -> Outcome<()> {
         self.image.require(Feature::Schemas).map_err(|error| ErrorKind::Unavailable.because(error.to_string()))?;
         let bucket = &self.image.tiers.bucket;
         if matches!(bucket.ownership, Ownership::Foreign { .. }) && self.schemas.is_empty() {

@@ -65,13 +65,15 @@ static ALL: &[&Limit] = &[
 ];
 
 pub static ACLS: Limit = Limit::fixed("acls");
+pub static SETS: Limit = Limit::fixed("sets");
+pub static SET_MEMBERS: Limit = Limit::fixed("set_members");
 pub static USERS: Limit = Limit::fixed("users");
 pub static QUOTA_ENTITIES: Limit = Limit::fixed("quota.entities");
 pub static TOKENS: Limit = Limit::fixed("delegation.tokens");
 pub static TOKENS_OF_OWNER: Limit = Limit::fixed("delegation.tokens.per.owner");
 
 /// Limits without a config, because every node must apply them alike.
-static FIXED: &[&Limit] = &[&ACLS, &USERS, &QUOTA_ENTITIES, &TOKENS, &TOKENS_OF_OWNER];
+static FIXED: &[&Limit] = &[&ACLS, &USERS, &QUOTA_ENTITIES, &TOKENS, &TOKENS_OF_OWNER, &SETS, &SET_MEMBERS];
 
 pub struct Limit {
     /// The value of the label `limit`. Unless the limit is fixed, it is the name of its config.

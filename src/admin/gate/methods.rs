@@ -4,19 +4,21 @@ use super::callers::Credential;
 use highwater_admin_api::access::{acl_message, sentence};
 use highwater_admin_api::role::Role::{self, Admin, Operator, Viewer};
 use highwater_config::broker::may_be_secret;
+use highwater_metadata::sets::unpack;
 use highwater_proto::admin::*;
 use prost::Message;
 use serde_json::{Value, json};
 
 const PACKAGE: &str = "/highwater.admin.v1.";
 /// Probes carry no credentials, so these paths need none.
-const OPEN_PATHS: [&str; 9] = [
+const OPEN_PATHS: [&str; 10] = [
     "/healthz",
     "/healthz/cluster",
     "/healthz/disks",
     "/readyz",
     "/readyz/in-sync",
     "/readyz/bootstrap",
+    "/readyz/spare",
     "/readyz/can-stop",
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
@@ -142,6 +144,10 @@ fn listed(path: &str) -> Option<Method> {
         "Topics/Delete" => change(Operator, fields!(DeleteTopicRequest: name)),
         "Topics/Purge" => change(Operator, fields!(PurgeTopicRequest: name, partitions, before_offset)),
         "Losses/Find" => read(Operator, Some(dry_run)),
+        // The service asks for the role admin where the objects are users or ACLs.
+        "Declared/Describe" | "Declared/Verify" => read(Operator, None),
+        "Declared/Apply" => change(Operator, Some(declared_changes)),
+        "Declared/AlterSet" => change(Operator, Some(set_change)),
         "Quotas/List" => read(Operator, None),
         "Quotas/Alter" => change(Operator, Some(quotas)),
         "Topics/CreatePartitions" => change(Operator, fields!(CreatePartitionsRequest: topic, count, validate_only)),
@@ -229,6 +235,40 @@ fn dry_run(bytes: &[u8]) -> Option<Value> {
         Change::PurgeTopic(request) => json!({ "purge_topic": request.name }),
         Change::AlterConfigs(request) => json!({ "alter_configs": configs(&request.encode_to_vec()) }),
     })
+}
+
+/// Names each change by the method that would make it alone, with the fields that this method shows.
+fn declared_changes(bytes: &[u8]) -> Option<Value> {
+    use declared_change::Kind;
+    let ApplyDeclaredRequest { changes, set, .. } = Message::decode(bytes).ok()?;
+    let show = |change: DeclaredChange| {
+        let (method, request) = match change.kind? {
+            Kind::CreateTopic(request) => ("Topics/Create", request.encode_to_vec()),
+            Kind::GrowTopic(request) => ("Topics/CreatePartitions", request.encode_to_vec()),
+            Kind::AlterConfigs(request) => ("Configs/Alter", request.encode_to_vec()),
+            Kind::PruneTopic(request) => ("Topics/Delete", request.encode_to_vec()),
+            Kind::AddAcl(acl) => ("Acls/Add", ChangeAclsRequest { acls: vec![acl] }.encode_to_vec()),
+            Kind::RemoveAcl(acl) => ("Acls/Remove", ChangeAclsRequest { acls: vec![acl] }.encode_to_vec()),
+            Kind::AlterQuotas(request) => ("Quotas/Alter", request.encode_to_vec()),
+            Kind::SetPassword(request) => ("Users/Create", request.encode_to_vec()),
+            Kind::DeleteUser(request) => ("Users/Delete", request.encode_to_vec()),
+            Kind::AddSchema(schema) => {
+                ("Schemas/Register", RegisterSchemaRequest { schema: Some(schema), normalize: false }.encode_to_vec())
+            }
+            Kind::AlterSchemaSettings(request) => ("Schemas/AlterSettings", request.encode_to_vec()),
+            Kind::DeleteSubject(request) => ("Schemas/Delete", request.encode_to_vec()),
+        };
+        let mut object = listed(method)?.object?(&request)?;
+        // These fields have no effect here, so a caller must not be able to disguise a change with them.
+        object.as_object_mut()?.retain(|name, _| name != "validate_only" && name != "permanent");
+        Some(json!({ method: object }))
+    };
+    Some(json!({ "set": set, "changes": Value::from_iter(changes.into_iter().take(ITEMS_MAX).map(show)) }))
+}
+
+fn set_change(bytes: &[u8]) -> Option<Value> {
+    let AlterSetRequest { name, added, removed, .. } = Message::decode(bytes).ok()?;
+    Some(json!({ "set": name, "added": unpack(&added).count(), "removed": unpack(&removed).count() }))
 }
 
 fn reassignments(bytes: &[u8]) -> Option<Value> {

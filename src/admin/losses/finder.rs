@@ -43,7 +43,7 @@ impl Finder {
         Finder { parts, mirrors, tier, group_surveys: queues::Surveys::new() }
     }
 
-    fn search<'a>(
+    pub(crate) fn search<'a>(
         &'a self,
         changes: &'a [LossyChange],
         wait: Duration,
@@ -92,7 +92,17 @@ impl Finder {
         change: LossyChange,
         make: impl Future<Output = Reply<T>>,
     ) -> Reply<T> {
-        let mut losses = Unlogged(self.find_one(change, LOSSES_WAIT).await);
+        self.noting_all(noted, &[change], make).await
+    }
+
+    /// Like [`Finder::noting`], for changes that are made together.
+    pub(crate) async fn noting_all<T>(
+        &self,
+        noted: NotedLosses,
+        changes: &[LossyChange],
+        make: impl Future<Output = Reply<T>>,
+    ) -> Reply<T> {
+        let mut losses = Unlogged(self.search(changes, LOSSES_WAIT, false).await.concat());
         noted.replace(losses.0.iter().map(|loss| loss.description.clone()).collect());
         let reply = make.await;
         if reply.as_ref().is_err_and(|status| !matches!(status.code(), Code::Unknown | Code::DeadlineExceeded)) {

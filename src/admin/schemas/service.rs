@@ -118,7 +118,7 @@ fn registration(request: RegisterSchemaRequest) -> Outcome<register::Request> {
 }
 
 /// A request that ends a read-only mode may change the config too.
-fn plan_settings(view: &View, scope: &str, request: &AlterSchemaSettingsRequest) -> Outcome<SchemasChange> {
+pub(crate) fn plan_settings(view: &View, scope: &str, request: &AlterSchemaSettingsRequest) -> Outcome<SchemasChange> {
     let mode =
         request.mode.as_ref().map(|name| (!name.is_empty()).then(|| Mode::parse(name)).transpose()).transpose()?;
     let of_mode = mode.map(|mode| settings::plan_mode(view, scope, mode, request.force)).transpose()?;

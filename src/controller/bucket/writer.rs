@@ -136,6 +136,7 @@ impl Writer {
             mirrors: (image.allows(Feature::Hold) && !image.mirrors.is_unused()).then(|| image.mirrors.clone()),
             forks: image.history.closed_forks().collect(),
             marked_groups: MarkedGroup::all_of(&image, time_ms - RESUMED_MARK_MS),
+            sets: image.sets.saved(),
         };
         let header = Header { owner: image.cluster_id, writer: self.id, index: image.index, time_ms };
         let fresh =

@@ -9,6 +9,7 @@ use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::command::{Command, ConfigChange};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::levels::Feature;
 use highwater_metadata::needed_features::of_config;
 use highwater_text::times;
 use highwater_text::words::{counted, listed, named};
@@ -97,6 +98,9 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
     warnings.extend(topics::adopt(image, &adoption.contents, mirrors, &survivors));
     if let Some(supplement) = checkpoint.supplement.as_ref().filter(|_| saved.is_newer) {
         image.adopt_forks(&supplement.forks);
+        if image.allows(Feature::Sets) {
+            image.sets = (&supplement.sets).into();
+        }
     }
     warnings
 }

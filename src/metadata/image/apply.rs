@@ -23,6 +23,7 @@ mod power_stories;
 mod properties;
 mod reassignments;
 mod sections;
+mod sets;
 #[cfg(test)]
 mod stories;
 mod tiers;

@@ -14,6 +14,8 @@ const VECTOR_CHUNK: usize = 64;
 const ENTRY_BYTES: usize = 200;
 /// A replica in its partition's lists, and in the index of its broker.
 const REPLICA_BYTES: usize = 56;
+/// A member of a set, in nodes that are half empty.
+const MEMBER_BYTES: usize = 48;
 const TIERED_PARTITION_BYTES: usize = 480;
 /// A schema in its indexes, with one version.
 const SCHEMA_BYTES: usize = 700;
@@ -67,6 +69,8 @@ impl Image {
             + self.hold.0.len() * ENTRY_BYTES / 2
             + self.schemas.settings.len() * ENTRY_BYTES
             + self.flows.flows.len() * ENTRY_BYTES
+            + self.sets.0.len() * SMALL_MAP_BYTES
+            + self.sets.member_count() * MEMBER_BYTES
             // A snapshot's schemas are in memory twice while it is read.
             + 2 * self.schemas.bytes as usize
     }

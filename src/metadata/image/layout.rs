@@ -19,6 +19,7 @@ use crate::levels::{Feature, Level};
 use crate::purges::Purges;
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
 use crate::schemas::state::Schemas;
+use crate::sets::Sets;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -41,6 +42,7 @@ const HOLD: u32 = 9;
 const TIER_NOTES: u32 = 10;
 const PURGES: u32 = 11;
 const FLOWS: u32 = 12;
+const SETS: u32 = 13;
 
 pub fn encode_image(image: &Image) -> Result<Vec<u8>, CodecError> {
     let mut body = Vec::new();
@@ -133,6 +135,7 @@ fn protobuf_sections(image: &Image, encode_schemas: fn(&Schemas) -> Vec<u8>) -> 
         (TIER_NOTES, image.tier_notes.encode()),
         (PURGES, image.purges.encode()),
         (FLOWS, image.flows.encode_to_vec()),
+        (SETS, image.sets.encode()),
     ];
     sections.retain(|(_, content)| !content.is_empty());
     sections
@@ -211,6 +214,7 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             HOLD => image.hold.change(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
             TIER_NOTES => image.tier_notes = TierNotes::decode(&read_bytes(from, bytes)?)?,
             PURGES => image.purges = Purges::decode(&read_bytes(from, bytes)?)?,
+            SETS => image.sets = Sets::decode(&read_bytes(from, bytes)?)?,
             unknown => return Err(CodecError::UnknownSection(unknown)),
         }
         previous = number;

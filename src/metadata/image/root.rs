@@ -12,6 +12,7 @@ use crate::history::History;
 use crate::hold_parts::HoldParts;
 use crate::purges::Purges;
 use crate::schemas::state::Schemas;
+use crate::sets::Sets;
 use highwater_ids::*;
 use highwater_proto::metadata::Flows;
 use highwater_proto::metadata::{Notes, Recoveries};
@@ -61,6 +62,8 @@ pub struct Image {
     pub hold: HoldParts,
     #[serde(skip_serializing)]
     pub purges: Purges,
+    #[serde(skip_serializing)]
+    pub sets: Sets,
     /// Index by name. Derived from `topics`, so it is not stored.
     #[serde(skip_serializing)]
     pub topic_ids: OrdMap<String, TopicId>,

@@ -9,6 +9,7 @@ use highwater_config::{acl, coordinator, general, tier, topic, transaction};
 use highwater_ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::Mirrors;
+use highwater_metadata::sets::SavedSets;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -62,6 +63,9 @@ pub struct Supplement {
     /// The groups whose missing offsets may have been lost. There are none below feature level 6.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub marked_groups: Vec<MarkedGroup>,
+    /// The sets of `highwater apply`. There are none below feature level 6.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sets: SavedSets,
 }
 
 /// A group that begins at the oldest record where it has no progress.

@@ -23,6 +23,7 @@ impl Change<'_> {
             Some(Kind::Hold(change)) => self.image.hold.change(change),
             Some(Kind::History(change)) => self.change_history(change),
             Some(Kind::Leaders(change)) => self.change_by_leaders(&change),
+            Some(Kind::Set(change)) => self.change_set(&change)?,
             None => return Err(MetadataError::Invalid("the command is malformed".to_string())),
         }
         Ok(Answer::Done)

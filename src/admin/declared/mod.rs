@@ -1,0 +1,13 @@
+//! The service `Declared`, with which `highwater apply` and `export` read and change many objects at once.
+//!
+//! ```text
+//! service ─┬→ state: all objects of one image
+//!          ├→ verify ─→ the controller's validation; losses; a registry that only this call sees
+//!          └→ apply ─→ one intent for a batch of topics, configs, ACLs or quotas; the other services for the rest
+//! ```
+
+mod apply;
+mod requests;
+pub(crate) mod service;
+mod state;
+mod verify;
