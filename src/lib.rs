@@ -8,9 +8,10 @@
 //! A crate imports only from lower layers, never from its own. `tests/floors.rs` reads this drawing and checks that.
 //!
 //! ```text
-//! 15 program                                     · parses the command line; `serve` runs a node
-//! 14 broker                                      · builds all parts, starts them upward, stops them in reverse
-//! 14 bench dev kafka_tools kubernetes top        · commands that are programs of their own
+//! 16 program                                     · parses the command line; `serve` runs a node
+//! 15 broker                                      · builds all parts, starts them upward, stops them in reverse
+//! 15 bench dev kafka_tools kubernetes top        · commands that are programs of their own
+//! 14 declared                                    · `apply` and `export`: a cluster's objects in files
 //! 13 console cli                                 · web pages and commands over the admin API
 //! 12 admin                                       · the operators' port and most of its services
 //! 11 backup doctor traffic                       · backup and restore; the verdict on health; figures over time

@@ -4,7 +4,7 @@ use super::output;
 use std::io::{self, IsTerminal};
 
 /// Succeeds if the person types `word`. `outcome` begins the error, and says what did not happen.
-pub(crate) fn ask(word: &str, outcome: &str) -> anyhow::Result<()> {
+pub fn ask(word: &str, outcome: &str) -> anyhow::Result<()> {
     let typed = read(&format!("'{word}'"), outcome, "confirm")?;
     anyhow::ensure!(typed.trim().eq_ignore_ascii_case(word), "{outcome}");
     Ok(())

@@ -110,17 +110,17 @@ impl CountProgress {
 }
 
 /// Follows work in counted steps: with a bar on a terminal, and elsewhere with a line on standard error now and then.
-pub(crate) struct StepProgress {
+pub struct StepProgress {
     bar: Option<ProgressBar>,
     next_line_at: Instant,
 }
 
 impl StepProgress {
-    pub(crate) fn new(format: Format) -> StepProgress {
+    pub fn new(format: Format) -> StepProgress {
         StepProgress { bar: terminal_bar("", STEP_TEMPLATE, format), next_line_at: clock::now() + LINE_INTERVAL }
     }
 
-    pub(crate) fn show(&mut self, step: &str, done: u64, total: u64, remark: &str) {
+    pub fn show(&mut self, step: &str, done: u64, total: u64, remark: &str) {
         let (step, remark) = (escaped(step), escaped(remark));
         if let Some(bar) = &self.bar {
             bar.set_prefix(step.into_owned());

@@ -131,7 +131,8 @@ fn print(quotas: &[Quota], format: Format) -> anyhow::Result<()> {
     table.print()
 }
 
-fn words(entity: &QuotaEntity) -> String {
+/// Names an entity for people, as in "user alice with the default client id".
+pub fn words(entity: &QuotaEntity) -> String {
     let parts = [("user", &entity.user), ("client id", &entity.client_id), ("address", &entity.ip)];
     let words = parts.into_iter().filter_map(|(kind, name)| match name.as_deref()? {
         "" => Some(format!("the default {kind}")),
@@ -140,7 +141,8 @@ fn words(entity: &QuotaEntity) -> String {
     words.collect::<Vec<_>>().join(" with ")
 }
 
-fn name_and_rate(text: &str) -> Result<(String, f64), String> {
+/// Parses `producer_byte_rate=10MB`.
+pub fn name_and_rate(text: &str) -> Result<(String, f64), String> {
     let (name, rate) = name_and_value(text)?;
     let lowercase = rate.to_lowercase();
     let mut units = UNITS.iter().filter(|_| name.ends_with("_byte_rate"));

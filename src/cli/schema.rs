@@ -5,7 +5,7 @@ mod delete;
 mod export;
 mod import;
 mod other_registry;
-mod register;
+pub mod register;
 mod show;
 
 use super::cluster_access::ClusterAccess;

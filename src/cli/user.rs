@@ -85,14 +85,7 @@ async fn create(wanted: Create, access: &ClusterAccess, format: Format) -> anyho
         }
     };
     let password = password(&wanted)?;
-    let keys = keys::for_all_mechanisms(&password).into_iter().map(|(mechanism, credential)| ScramKeys {
-        mechanism: Mechanism::Scram(mechanism).name().to_string(),
-        salt: credential.salt,
-        iterations: credential.iterations,
-        stored_key: credential.stored_key,
-        server_key: credential.server_key,
-    });
-    let request = CreateUserRequest { name: name.clone(), keys: keys.collect(), replace: wanted.replace };
+    let request = CreateUserRequest { name: name.clone(), keys: new_keys(&password), replace: wanted.replace };
     let replaced = client.create(request).await.map_err(call_error)?.into_inner().replaced;
     if let Some((ca, folder)) = &destination {
         let (bootstrap, admin) = (access.bootstrap.join(","), access.admin.join(","));
@@ -126,9 +119,25 @@ fn password(wanted: &Create) -> anyhow::Result<String> {
         ensure!(first == rpassword::prompt_password("The same again: ")?, "the two passwords differ");
         first
     };
+    check_password(&password).map(|()| password)
+}
+
+pub fn check_password(password: &str) -> anyhow::Result<()> {
     let is_valid = (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains(char::is_control);
     ensure!(is_valid, "a password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, without control characters");
-    Ok(password)
+    Ok(())
+}
+
+/// Derives the keys of a password for both mechanisms, with new salts.
+pub fn new_keys(password: &str) -> Vec<ScramKeys> {
+    let keys = keys::for_all_mechanisms(password).into_iter().map(|(mechanism, credential)| ScramKeys {
+        mechanism: Mechanism::Scram(mechanism).name().to_string(),
+        salt: credential.salt,
+        iterations: credential.iterations,
+        stored_key: credential.stored_key,
+        server_key: credential.server_key,
+    });
+    keys.collect()
 }
 
 async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {

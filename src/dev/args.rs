@@ -26,6 +26,7 @@ Examples:
   highwater dev --demo                       also run a producer and a consumer, and print their progress
   highwater dev --secure                     with TLS, logins and ACLs
   highwater dev --tiered                     with a directory as the bucket of tiered storage
+  highwater dev --apply cluster.yaml         with the topics, users and schemas of a file
   highwater dev --nodes 1 --port 19092 --detach
   highwater dev --port 0 --temporary --parent $$ --output json
   highwater dev --set min.insync.replicas=1 --set log.retention.ms=60000

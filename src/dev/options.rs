@@ -44,6 +44,10 @@ pub(crate) struct StartOptions {
     /// First remove the folder's cluster, with everything in D/node-N, D/bucket and D/security; only its port stays
     #[arg(long)]
     pub fresh: bool,
+    /// Once the nodes are ready, make the cluster match this file or directory, as `highwater apply` does; may be
+    /// repeated
+    #[arg(long, value_name = "PATH", value_parser = highwater_cli::options::path)]
+    pub apply: Vec<PathBuf>,
     /// Run a producer and a consumer, and print their progress every second
     #[arg(long)]
     pub demo: bool,
@@ -132,6 +136,7 @@ mod tests {
             disks: None,
             detach: false,
             fresh,
+            apply: Vec::new(),
             demo: false,
             temporary: false,
             parent: None,

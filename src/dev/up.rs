@@ -13,6 +13,9 @@ use highwater_cli::dev_cluster::secure;
 use highwater_cli::interrupt::StopSignals;
 use highwater_cli::output::{self, Format};
 use highwater_cli::security::files::NewFolder;
+use highwater_declared::apply;
+use highwater_declared::declaration::Declaration;
+use highwater_declared::read::documents;
 use highwater_platform::{clock, disk};
 use std::io;
 use std::time::Duration;
@@ -25,12 +28,13 @@ const LOCK_CHECKS_LAST: Duration = Duration::from_millis(200);
 /// Starts the cluster. In the background it returns when all nodes are ready. In the foreground it stops them at the
 /// end.
 pub(crate) async fn run(mut wanted: StartOptions, format: Format) -> anyhow::Result<()> {
+    let declared = (!wanted.apply.is_empty()).then(|| documents::read(&wanted.apply, None)).transpose()?;
     let mut stop = StopRequests { signals: StopSignals::new()?, parent: wanted.parent.map(Parent::watch).transpose()? };
     if wanted.temporary {
         wanted.folder.dir = temporary::create()?;
     }
     let folder = Folder::create(&wanted.folder.dir)?;
-    let ended = run_in(&folder, &wanted, format, &mut stop).await;
+    let ended = run_in(&folder, &wanted, declared.as_ref(), format, &mut stop).await;
     let removed = if wanted.temporary { temporary::remove(&folder).await } else { Ok(()) };
     ended.and(removed)
 }
@@ -51,7 +55,13 @@ impl StopRequests {
     }
 }
 
-async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &mut StopRequests) -> anyhow::Result<()> {
+async fn run_in(
+    folder: &Folder,
+    wanted: &StartOptions,
+    declared: Option<&Declaration>,
+    format: Format,
+    stop: &mut StopRequests,
+) -> anyhow::Result<()> {
     let dir = wanted.folder.dir.display();
     let lock = lock(folder).await.map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => anyhow::anyhow!(
@@ -110,8 +120,13 @@ async fn run_in(folder: &Folder, wanted: &StartOptions, format: Format, stop: &m
         for node in file.ids() {
             children.add(node, process::spawn(folder, node, launch)?);
         }
-        ready::wait(folder, &file, file.ids(), READY_DEADLINE, |node| output::note(&format!("node {node} is ready")))
-            .await
+        let announce = |node| output::note(&format!("node {node} is ready"));
+        let outcome = ready::wait(folder, &file, file.ids(), READY_DEADLINE, announce).await?;
+        // Tests wait for the start message, so the declared objects must exist before it.
+        if let (Outcome::Ready, Some(declared)) = (&outcome, declared) {
+            apply::at_start(declared, &access).await?;
+        }
+        anyhow::Ok(outcome)
     };
     let ready = tokio::select! {
         ready = come_up() => Some(ready),

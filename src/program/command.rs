@@ -11,6 +11,7 @@ use highwater_cli::{
     acl, balance, broker, client_metrics, cluster, consume, doctor, group, log, mirror, output, produce, profile,
     quorum, quota, schema, security, tier, topic, txn, user,
 };
+use highwater_declared::{apply, export};
 use highwater_kafka_tools::program::Tool;
 use std::io;
 use std::process::ExitCode;
@@ -67,6 +68,10 @@ pub(crate) enum Command {
     Quorum(quorum::Quorum),
     /// Create, list, describe, configure, grow, reassign, purge and delete topics; elect their leaders
     Topic(topic::Topic),
+    /// Make the cluster match files with topics, configs, ACLs, quotas, users and schemas
+    Apply(apply::Apply),
+    /// Print the topics, configs, ACLs, quotas, users and schemas as YAML that `apply` reads
+    Export(export::Export),
     /// Register, compare and move the schemas of records: Avro, Protobuf and JSON Schema
     Schema(schema::Schemas),
     /// List, configure, drain and remove brokers
@@ -121,7 +126,7 @@ impl Command {
 }
 
 /// Parses the command line, runs the command and returns the exit code: 0 for success, 1 for failure, 2 for wrong usage
-/// or configuration.
+/// or configuration. `apply` and `export` have further ones.
 pub fn main() -> ExitCode {
     if let Some(tool) = Tool::from_program_name() {
         return block_on(tool.run());
@@ -136,6 +141,7 @@ pub fn main() -> ExitCode {
         Command::Config(config) => {
             return config::args::run(config, global.output).unwrap_or_else(|error| exit_code(Err(error)));
         }
+        Command::Apply(files) if files.check => return exit_code(apply::check(&files, global.output)),
         Command::Log(log) => return exit_code(log::run(log, global.output)),
         Command::Security(security) => return exit_code(security::args::run(security, global.output)),
         Command::Profile(profile) => return exit_code(profile::run(profile, &global)),
@@ -168,6 +174,8 @@ pub fn main() -> ExitCode {
             Command::Client(clients) => client_metrics::run(clients, &access, format).await,
             Command::Quorum(quorum) => quorum::run(quorum, &access, format).await,
             Command::Topic(topic) => topic::run(topic, &access, format).await,
+            Command::Apply(files) => apply::run(files, &access, format).await,
+            Command::Export(command) => export::run(command, &access, format).await,
             Command::Schema(schemas) => schema::run(schemas, &access, format).await,
             Command::Broker(broker) => broker::run(broker, &access, format).await,
             Command::Balance(balance) => balance::run(balance, &access, format).await,
@@ -241,7 +249,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 
 fn failed(error: &anyhow::Error) -> ExitCode {
     output::note(&format!("highwater: {error:#}"));
-    ExitCode::FAILURE
+    ExitCode::from(highwater_declared::error::exit_code(error))
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
 }
 
 /// Returns `None` for a text such as `{"type": "string"}`, which is a schema of two formats.
-fn guess_format(path: &Path, text: &str) -> Option<SchemaFormat> {
+pub fn guess_format(path: &Path, text: &str) -> Option<SchemaFormat> {
     match path.extension().map(|ending| ending.to_string_lossy().to_lowercase()).as_deref() {
         Some("avsc") => return Some(SchemaFormat::Avro),
         Some("proto") => return Some(SchemaFormat::Protobuf),

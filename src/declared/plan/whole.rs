@@ -1,0 +1,38 @@
+//! Puts the plan together.
+
+use super::planner::{PlanOptions, Planner};
+use super::{access, subjects, topics, values};
+use crate::declaration::Declaration;
+use crate::state::ClusterState;
+use crate::step::{Phase, Plan};
+use highwater_text::words::listed;
+
+pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOptions<'_>) -> Plan {
+    let (plan, kept, leftovers, shared) = Default::default();
+    let mut planner = Planner { declared, state, options, plan, kept, leftovers, shared };
+    topics::plan(&mut planner);
+    values::plan(&mut planner);
+    access::plan_acls(&mut planner);
+    access::plan_users(&mut planner);
+    subjects::plan(&mut planner);
+
+    let Planner { mut plan, kept, leftovers, shared, .. } = planner;
+    plan.steps.sort_by_key(|step| step.phase);
+    if let Some(name) = options.set {
+        let none = Default::default();
+        let stored = &state.sets.get(name).unwrap_or(&none).members;
+        (plan.claimed, plan.released) = (&kept - stored, stored - &kept);
+    }
+    let has = |phase| plan.steps.iter().any(|step| step.phase == phase);
+    let notes = [
+        (!leftovers.is_empty()).then(|| format!("no longer declared, and kept without --prune: {}", listed(leftovers))),
+        (!shared.is_empty()).then(|| format!("no longer declared, and left to another set: {}", listed(shared))),
+        (!state.enforces_acls && (has(Phase::AddDenials) || has(Phase::AddPermissions)))
+            .then(|| "ACLs are stored, but not enforced yet: set authorizer.class.name=standard on every node".into()),
+        (state.awaits_restore && has(Phase::CreateTopics)).then(|| {
+            "the bucket holds another cluster, and `highwater cluster restore` refuses topics that exist here".into()
+        }),
+    ];
+    plan.notes.extend(notes.into_iter().flatten());
+    plan
+}
