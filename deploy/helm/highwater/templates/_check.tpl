@@ -72,3 +72,15 @@ The container that runs files/check.sh with a broker's settings, as JSON with th
 {{- toJson (dict "container" (merge $own $container) "volumes" $volumes) -}}
 {{- end -}}
 {{- end -}}
+
+{{/* Keeps a hook's pod from starting, and so the change from beginning, if no machine fits the nodes' pods. */}}
+{{- define "highwater.likeNode" -}}
+{{- with .Values.nodeAffinity }}
+affinity:
+  nodeAffinity: {{- toYaml . | nindent 4 }}
+{{- end }}
+{{- if .Values.racks.enabled }}
+topologySpreadConstraints:
+  - {topologyKey: {{ quote .Values.racks.nodeLabel }}, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}
+{{- end }}
+{{- end -}}

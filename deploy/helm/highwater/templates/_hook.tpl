@@ -17,6 +17,10 @@ metadata:
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
+  {{- if hasPrefix "check" $name }}
+  # A pod that cannot start must not stay after Helm has given up.
+  activeDeadlineSeconds: 1800
+  {{- end }}
   ttlSecondsAfterFinished: 86400
   template:
     metadata:

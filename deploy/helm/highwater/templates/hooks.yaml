@@ -2,17 +2,21 @@
 {{- /* A rollback is checked too, because it may name a revision that this check has refused. */ -}}
 {{- $checked := "pre-install,pre-upgrade,pre-rollback" -}}
 {{ include "highwater.job" (dict "root" . "name" "check" "events" $checked "weight" -1) }}
-      {{- /* This pod waits for ever if no machine fits the nodes' pods, and the change does not begin. */}}
-      {{- with .Values.nodeAffinity }}
-      affinity:
-        nodeAffinity: {{- toYaml . | nindent 10 }}
-      {{- end }}
-      {{- if .Values.racks.enabled }}
-      topologySpreadConstraints:
-        - {topologyKey: {{ quote .Values.racks.nodeLabel }}, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}
-      {{- end }}
+      {{- include "highwater.likeNode" . | nindent 6 }}
       containers: {{- list $checker.container | toYaml | nindent 8 }}
       volumes: {{- toYaml $checker.volumes | nindent 8 }}
+{{- $rise := include "highwater.requestRise" . | fromJson }}
+{{- if and $rise (not (.Values.updates).force) }}
+{{- $resources := merge $rise (dict "cpu" "50m" "memory" "64Mi") }}
+---
+{{ include "highwater.job" (dict "root" . "name" "check-resources" "events" "pre-upgrade" "weight" -1) }}
+      {{- include "highwater.likeNode" . | nindent 6 }}
+      containers:
+        - name: check
+          {{- include "highwater.container" . | nindent 10 }}
+          command: ["true"]
+          resources: {{ dict "requests" $resources "limits" $resources | toJson }}
+{{- end }}
 ---
 {{ include "highwater.hook" (dict "root" . "name" "before-change" "step" "before" "events" "pre-upgrade") }}
 ---
