@@ -79,7 +79,7 @@ play_part() { # NAME
     targets) .ci/targets ;;
     kubernetes)
       .ci/tools kubernetes
-      tests/chart/play "$logs/highwater" --released "$CARGO_TARGET_DIR/tmp/highwater-0.5.0" --directory "$logs"
+      tests/chart/play "${logs:?}/highwater" --released "$CARGO_TARGET_DIR/tmp/highwater-0.5.0" --directory "$logs"
       ;;
     *) return 2 ;;
   esac

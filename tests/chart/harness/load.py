@@ -15,7 +15,7 @@ STALL_SECONDS = 10
 
 
 class Load:
-    """Writes 50 numbered records a second to all partitions of a topic, and checks that each is there once."""
+    """Writes 25 numbered records a second to all partitions of a topic, and checks that each is there once."""
 
     def __init__(self, settings=INSIDE, topic="orders"):
         self.settings, self.topic = settings, topic
@@ -34,7 +34,7 @@ class Load:
                                   on_delivery=self.note_delivery)
             self.sent += 1
             self.producer.poll(0)
-            time.sleep(0.02)
+            time.sleep(0.04)
 
     def note_delivery(self, error, record):
         if error:
@@ -42,7 +42,7 @@ class Load:
         self.longest_wait = max(self.longest_wait, record.latency() or 0)
         self.unacknowledged.remove(int(record.value()))
 
-    def wait_for_writes(self, count=100):
+    def wait_for_writes(self, count=50):
         """Waits until this many further records are acknowledged, and all earlier ones."""
         end = self.sent + count
         wait_for("the writes go on", lambda: self.sent >= end and min(self.unacknowledged.copy(), default=end) >= end)

@@ -16,6 +16,10 @@ HOST = f"highwater.{api.NAMESPACE}.svc.cluster.local"
 SERVICE = f"{HOST}:9092"
 PARTITIONS = 8
 UPGRADE = f"helm upgrade highwater {CHART} --reuse-values"
+# The image of a user's own container, which has a shell.
+DEBIAN = {"image": "sandbox:latest", "imagePullPolicy": "Never"}
+# A mistake that no check of the chart sees. The pod fits on no machine.
+TOO_BIG = {"sidecars": [DEBIAN | {"name": "big", "resources": {"requests": {"memory": "1Ti"}}}]}
 
 
 def copy_chart(commit, directory):

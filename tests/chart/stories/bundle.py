@@ -1,6 +1,5 @@
 """The doctor writes its bundle in a pod with a read-only root, and the file can be copied out."""
 
-import re
 import tarfile
 
 from harness.pods import pod
@@ -14,9 +13,8 @@ def play():
     install()
     assert pod(0).container["securityContext"]["readOnlyRootFilesystem"]
     # The host's disk may be full enough for a warning.
-    report = sh("kubectl exec highwater-0 -- highwater doctor --bundle --fail-on critical")
-    path = re.search(r"\S*highwater-bundle-\S*\.tar\.gz", report)[0]
-    sh(f"kubectl cp highwater-0:{path} bundle.tar.gz")
+    sh("kubectl exec highwater-0 -- highwater doctor --bundle bundle.tar.gz --fail-on critical")
+    sh("kubectl cp highwater-0:bundle.tar.gz bundle.tar.gz")
     with tarfile.open("bundle.tar.gz") as bundle:
         names = bundle.getnames()
     for node in range(3):

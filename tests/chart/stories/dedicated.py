@@ -5,6 +5,7 @@ from harness.faults import crash
 from harness.load import Load
 from harness.pods import pod
 from harness.release import (
+    DEBIAN,
     UPGRADE,
     ask,
     assert_refused,
@@ -20,7 +21,6 @@ from harness.shell import sh, step, wait_for
 
 CLUSTER = {"dns-cache": 2}
 NODES = [0, 1, 1000, 1001, 1002]
-DEBIAN = {"image": "sandbox:latest", "imagePullPolicy": "Never"}
 
 
 def play():

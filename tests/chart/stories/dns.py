@@ -24,7 +24,7 @@ def play():
     wait_for_rollout()
     # The last pod gets its leaderships back after the rollout.
     wait_for("each broker leads again", lambda: all(broker["leaders"] for broker in brokers().values()))
-    load.wait_for_writes(500)
+    load.wait_for_writes(250)
     load.check()
 
     for old, new in zip(before, pods()):

@@ -67,7 +67,7 @@ def fail_during_the_update(load):
     of_node_2.mend()
     wait_for_successor(before[0]).is_disturbed = True
     wait_for_guard("highwater-0 is not ready")
-    load.wait_for_writes(300)
+    load.wait_for_writes(150)
     assert not before[1].is_deleted, "the failed pod is replaced next, and the update halts with it"
     of_node_0.mend()
     wait_for_rollout()

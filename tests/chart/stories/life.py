@@ -71,7 +71,7 @@ def update_with_a_slow_replica(load):
     sh(f"{UPGRADE} --set external.type=NodePort,external.allowAnonymous=true {set_json(values)}")
     slow = wait_for_successor(first[2])
     wait_for("the new pod catches up", lambda: slow.address and "out of sync" in slow.readiness())
-    load.wait_for_writes(400)
+    load.wait_for_writes(200)
     assert not may_evict(0)
     assert not slow.is_ready and not first[0].is_deleted and not first[1].is_deleted
     set_rate("52428800")

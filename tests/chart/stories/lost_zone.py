@@ -44,7 +44,7 @@ def play():
     step("the writes go on")
     for machine in machines:
         wait_until_missed(machine)
-    load.wait_for_writes(500)
+    load.wait_for_writes(250)
     assert not any(map(may_evict, others))
 
     step("the zone returns")

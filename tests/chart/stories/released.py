@@ -1,7 +1,7 @@
 """An installation of release 0.5.0 is upgraded under load while a machine reboots, and is rolled back."""
 
 from harness.faults import Breakage, reboot
-from harness.load import Load
+from harness.load import IMPATIENT, Load
 from harness.pods import assert_clean_stops, pod, pods
 from harness.release import (
     CHART,
@@ -27,7 +27,7 @@ def play():
     install(chart=f"released/{CHART}")
     assert_version("0.5.0")
     create_topic("orders")
-    load = Load()
+    load = Load(IMPATIENT)
     # Unlike --reuse-values, this also takes the defaults of the new chart.
     upgrade = f"helm upgrade highwater {CHART} --reset-then-reuse-values {set_json(quick_values())}"
 

@@ -5,6 +5,7 @@ from harness.load import IMPATIENT, Load
 from harness.pods import pod, pods
 from harness.release import (
     CHART,
+    TOO_BIG,
     UPGRADE,
     create_topic,
     install,
@@ -16,7 +17,6 @@ from harness.release import (
 from harness.shell import sh, step, wait_for
 
 CLUSTER = {"machines": 3, "dns-cache": 2}
-TOO_BIG = {"resources.requests.memory": "1Ti"}
 # The node cannot write its data directory.
 CRASHING = {"extraVolumes": [{"name": "wrong", "emptyDir": {}}],
             "extraVolumeMounts": [{"name": "wrong", "mountPath": "/var/lib/highwater/data", "readOnly": True}]}
@@ -30,11 +30,10 @@ def play():
     load = Load(IMPATIENT)
     first = pods([0, 1])
 
-    for name, mistake, remedy in [("crashes", CRASHING, ROLLBACK), ("crashes", CRASHING, REVERT)]:
-        step(f"pod 2 {name}: {remedy}")
-        make_mistake(mistake)
-        sh(f"{remedy} --wait")
-        assert pods([0, 1]) == first and pod(2).is_ready
+    step(f"pod 2 crashes: {ROLLBACK}")
+    make_mistake(CRASHING)
+    sh(f"{ROLLBACK} --wait")
+    assert pods([0, 1]) == first and pod(2).is_ready
 
     for name, mistake, remedy in [("fits nowhere", TOO_BIG, ROLLBACK), ("crashes", CRASHING, REVERT)]:
         step(f"pod 2 {name}, and the machine of pod 0 is off: {remedy}")

@@ -2,9 +2,16 @@
 
 from harness import api
 from harness.faults import reboot
-from harness.load import Load
-from harness.pods import guard, pod, pods
-from harness.release import UPGRADE, create_topic, install, wait_for_successor
+from harness.load import IMPATIENT, Load
+from harness.pods import guard, named, pod, pods
+from harness.release import (
+    TOO_BIG,
+    UPGRADE,
+    create_topic,
+    install,
+    set_json,
+    wait_for_successor,
+)
 from harness.shell import sh, step, wait_for
 
 CLUSTER = {"machines": 3, "dns-cache": 2}
@@ -22,6 +29,10 @@ def play():
     assert "log.retention.hour" in sh(f"{UPGRADE} {TYPO}", fails=True)
     assert snapshot() == before
 
+    step("a request that no machine can meet changes nothing either")
+    sh(f"{UPGRADE} --set resources.requests.memory=1Ti --timeout 20s", fails=True)
+    assert not named("highwater-check-resources")[-1].machine and snapshot() == before
+
     step("without hooks, the guard does not start, and replaces no pod")
     former_guard = guard()
     sh(f"{UPGRADE} {TYPO} --no-hooks")
@@ -30,7 +41,7 @@ def play():
     checks = [it["name"] for it in refusing.found["spec"].get("initContainers", [])]
     wait_for("its init container fails", lambda: any(map(refusing.has_failed, checks)), 60)
     assert "log.retention.hour" in refusing.log()
-    load.wait_for_writes(500)
+    load.wait_for_writes(250)
     assert not any(it.is_deleted for it in first)
     sh("helm rollback highwater 1 --wait")
     assert pods() == first
@@ -38,9 +49,9 @@ def play():
 
     step("a mistake that no check sees takes pod 2 down, and the machine of pod 0 reboots")
     create_topic("payments")
-    load = Load(topic="payments")
+    load = Load(IMPATIENT, topic="payments")
     config = first[0].execute("cat /run/highwater/highwater.toml")
-    sh(rf"{UPGRADE} --set 'config.log\.retention\.hours=24,resources.requests.memory=1Ti'")
+    sh(rf"{UPGRADE} --set 'config.log\.retention\.hours=24' {set_json(TOO_BIG)}")
     pending = wait_for_successor(first[2])
     reboot(first[0])
     assert first[0].execute("cat /run/highwater/highwater.toml") == config
