@@ -108,6 +108,7 @@ fn the_chart_refuses_wrong_and_unsafe_values() {
         ("listeners.wan.port=9196,listeners.wan.external=true", "set external.type"),
         ("resources.limits.memory=512m", "256Mi or more"),
         ("resources.requests.memory=2GB", "like 512Mi"),
+        ("apply.prune=true", "the values declare nothing"),
         ("apply.topics[0].name=false", "/apply/topics/0/name"),
     ] {
         let refused = helm(&["template"], values);

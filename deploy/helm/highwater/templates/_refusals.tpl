@@ -75,6 +75,9 @@
 {{- if hasKey $v.config "highwater.dns.cache.ms" -}}
 {{- fail "the chart sets highwater.dns.cache.ms: use dnsCacheSeconds" -}}
 {{- end -}}
+{{- if and ($v.apply).prune (not (values ($v.apply.files | default dict) | compact)) (eq (include "highwater.declaredValues" .) "{}") -}}
+{{- fail "apply.prune would delete all that this release has declared, because the values declare nothing: if you mean that, add a file with the text {} to apply.files" -}}
+{{- end -}}
 {{- if hasKey (($v.apply).files | default dict) "chart-values.yaml" -}}
 {{- fail "the chart has a file chart-values.yaml already: give yours in apply.files another name" -}}
 {{- end -}}
