@@ -38,11 +38,13 @@ pub(crate) struct Sources {
 pub(crate) fn check(sources: &Sources, calls_peers: bool, format: Format) -> anyhow::Result<ExitCode> {
     let Loaded { config, mut findings, .. } = load(sources.file.as_deref(), &sources.set);
     if let Some(config) = &config {
-        check_start(config, &mut findings);
-        if let Some(tls) = NodeTls::load(config).ok().filter(|_| calls_peers) {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(super::peers::check(config, &tls, &mut findings));
-        }
+        // A file of admin tokens is opened together with the task that reloads it.
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            check_start(config, &mut findings);
+            if calls_peers && let Ok(tls) = NodeTls::load(config) {
+                super::peers::check(config, &tls, &mut findings).await;
+            }
+        });
     }
     let config = config.filter(|_| !findings.has_errors());
     let code = if config.is_some() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_CONFIGURATION) };

@@ -15,15 +15,13 @@ is_empty() { [ -z "$(ls "$1")" ]; }
 
 # Errors about these paths do not count. This pod lacks the volumes that are not Secrets or ConfigMaps.
 mapfile -t absent <<<"${UNMOUNTED_PATHS:-/nowhere}"
-flags=() is_strict=true
+checker=(check) is_strict=true
 if [ "$CHECK_PHASE" = hook ]; then
   # An installation may bring its own Secrets, and has no pods to harm.
-  if [ -n "${FORCE:-}" ] || ! getent hosts "$NODES_SERVICE" >/dev/null; then
-    is_strict=
-  elif [[ $(highwater help config check) = *--peers* ]]; then
-    flags=(--peers)
-  fi
+  if [ -n "${FORCE:-}" ] || ! getent hosts "$NODES_SERVICE" >/dev/null; then is_strict=; else checker+=(--peers); fi
 fi
+# In release 0.5, `config check` fails on admin tokens. `config convert` checks the values without the files.
+[[ $(highwater --version) != *" 0.5."* ]] || checker=(convert --to converted.toml)
 
 advice='create it first. If this upgrade creates it, add --set updates.force=true'
 while read -r path source && [ -n "$path" ]; do
@@ -38,6 +36,7 @@ for variable in ${REQUIRED_VARIABLES:-}; do
   exit
 done
 
+rm -f converted.toml
 print_config >highwater.toml
 if [ -d /etc/highwater/tokens ] && ! is_empty /etc/highwater/tokens; then
   print_token_hashes >admin-tokens
@@ -45,7 +44,7 @@ else
   absent+=(/run/highwater/admin-tokens)
 fi
 code=0
-report=$(highwater config check highwater.toml "${flags[@]}" 2>&1) || code=$?
+report=$(highwater config "${checker[@]}" highwater.toml 2>&1) || code=$?
 grep '^warning: ' <<<"$report" || true
 if [ "$code" != 0 ]; then
   errors=$(grep '^error: ' <<<"$report" || echo "$report")
