@@ -7,7 +7,8 @@ use crate::plan::planner::PlanOptions;
 use crate::plan::whole;
 use crate::read::documents;
 use crate::report::Report;
-use crate::step::{Phase, Plan};
+use crate::state::ClusterState;
+use crate::step::{Phase, Plan, Step};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use highwater_cli::cluster_access::ClusterAccess;
@@ -24,6 +25,7 @@ use std::path::PathBuf;
 /// The plans that one command carries out. A second one is needed only if somebody else changes the cluster meanwhile.
 const ROUNDS_MAX: usize = 3;
 const UNCHANGED: &str = "nothing was changed";
+const CONTESTED: &str = "somebody else keeps changing the declared objects";
 /// The losses or refusals that an error repeats.
 const REASONS_SHOWN: usize = 10;
 
@@ -146,9 +148,9 @@ impl Apply {
         report: &mut Report,
         done: &mut usize,
     ) -> anyhow::Result<()> {
-        let (mut set, mut failure, mut rounds) = (None::<SetRun<'_>>, None, 0);
+        let (mut set, mut failure, mut rounds, mut steps_before) = (None::<SetRun<'_>>, None, 0, 0);
         loop {
-            let state = calls.describe().await?;
+            let (state, plan) = self.verified_plan(declared, calls).await?;
             let name = self.name.as_deref().filter(|_| state.sets_refusal.is_none());
             if let Some((name, refusal)) = self.name.as_ref().zip(state.sets_refusal.as_ref()) {
                 report.note(format!("the set {name} is not remembered, and nothing is pruned, because {refusal}"));
@@ -157,9 +159,6 @@ impl Apply {
             if let Some(set) = set.as_ref().filter(|set| set.run != stored_run) {
                 return Err(transient(format!("another `highwater apply` has begun to apply the set '{}'", set.name)));
             }
-            let mut plan =
-                whole::make(declared, &state, PlanOptions { set: name, prunes: self.prune, only_compares: self.diff });
-            calls.verify(&mut plan, declared, &state).await?;
             report.show(&plan)?;
             if self.diff {
                 return Ok(());
@@ -172,12 +171,16 @@ impl Apply {
             }
 
             let (claimed, released) = (Vec::from_iter(plan.claimed), Vec::from_iter(plan.released));
-            let is_last = plan.steps.is_empty();
-            if is_last && set.is_none() && claimed.is_empty() && released.is_empty() {
+            // Another set may prune an object just before this one claims it, so a claim needs a new plan too.
+            let is_last = plan.steps.is_empty() && claimed.is_empty();
+            if is_last && set.is_none() && released.is_empty() {
                 return Ok(());
             }
             if !is_last && rounds == ROUNDS_MAX {
-                return Err(failure.unwrap_or_else(|| transient("somebody else keeps changing the declared objects")));
+                // Only a failure that the same steps meet again is a refusal.
+                return Err(failure
+                    .filter(|_| plan.steps.len() == steps_before)
+                    .unwrap_or_else(|| transient(CONTESTED)));
             }
             set = set.or(name.map(|name| SetRun { name, run: random::between(2..u64::MAX), expected_run: stored_run }));
             if let Some(set) = &mut set {
@@ -199,8 +202,30 @@ impl Apply {
                 // Somebody else may have made the same change, so the next plan decides.
                 executed => executed.err(),
             };
-            rounds += 1;
+            (rounds, steps_before) = (rounds + 1, plan.steps.len());
         }
+    }
+
+    /// Plans again if a refused topic has changed since it was read, because the refusal may be due to that alone.
+    async fn verified_plan(&self, declared: &Declaration, calls: &Calls) -> anyhow::Result<(ClusterState, Plan)> {
+        let mut state = calls.describe().await?;
+        for _ in 0..ROUNDS_MAX {
+            let set = self.name.as_deref().filter(|_| state.sets_refusal.is_none());
+            let mut plan =
+                whole::make(declared, &state, PlanOptions { set, prunes: self.prune, only_compares: self.diff });
+            calls.verify(&mut plan, declared, &state).await?;
+            let refused =
+                Vec::from_iter(plan.steps.iter().filter(|step| step.refusal.is_some()).filter_map(Step::topic));
+            if refused.is_empty() {
+                return Ok((state, plan));
+            }
+            let newer = calls.describe().await?;
+            if refused.iter().all(|name| newer.topics.get(*name) == state.topics.get(*name)) {
+                return Ok((state, plan));
+            }
+            state = newer;
+        }
+        Err(transient(CONTESTED))
     }
 
     fn confirm(&self, plan: &Plan, outcome: &str, format: Option<Format>) -> anyhow::Result<()> {

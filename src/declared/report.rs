@@ -15,7 +15,7 @@ pub(crate) struct Report {
     shown: BTreeSet<(Phase, String, Vec<String>, bool)>,
     steps: Vec<Value>,
     counts: [u64; 3],
-    notes: Vec<String>,
+    notes: BTreeSet<String>,
     missing_users: Vec<String>,
 }
 
@@ -32,7 +32,7 @@ impl Report {
     pub(crate) fn note(&mut self, note: String) {
         if !self.notes.contains(&note) {
             output::note(&format!("note: {}", note.replace('\n', " ")));
-            self.notes.push(note);
+            self.notes.insert(note);
         }
     }
 
@@ -79,7 +79,7 @@ impl Report {
         Ok(())
     }
 
-    pub(crate) fn into_notes(self) -> Vec<String> {
+    pub(crate) fn into_notes(self) -> BTreeSet<String> {
         self.notes
     }
 

@@ -26,6 +26,7 @@ pub(crate) struct ClusterState {
     pub awaits_restore: bool,
 }
 
+#[derive(PartialEq)]
 pub(crate) struct StoredTopic {
     pub id: Member,
     pub partitions: i32,

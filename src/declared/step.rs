@@ -99,6 +99,17 @@ impl Step {
         }
     }
 
+    /// Returns the topic that the step creates, changes or deletes.
+    pub(crate) fn topic(&self) -> Option<&str> {
+        match self.kind()? {
+            Kind::CreateTopic(request) => Some(&request.name),
+            Kind::GrowTopic(request) => Some(&request.topic),
+            Kind::AlterConfigs(request) => request.topic.as_deref(),
+            Kind::PruneTopic(request) => Some(&request.name),
+            _ => None,
+        }
+    }
+
     pub(crate) fn kind(&self) -> Option<&Kind> {
         match &self.action {
             Some(Action::Change(kind)) => Some(kind),

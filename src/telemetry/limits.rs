@@ -66,7 +66,7 @@ static ALL: &[&Limit] = &[
 
 pub static ACLS: Limit = Limit::fixed("acls");
 pub static SETS: Limit = Limit::fixed("sets");
-pub static SET_MEMBERS: Limit = Limit::fixed("set_members");
+pub static SET_MEMBERS: Limit = Limit::fixed("set.members");
 pub static USERS: Limit = Limit::fixed("users");
 pub static QUOTA_ENTITIES: Limit = Limit::fixed("quota.entities");
 pub static TOKENS: Limit = Limit::fixed("delegation.tokens");

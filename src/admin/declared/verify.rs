@@ -64,7 +64,9 @@ pub(super) async fn verify(
     let searches = lossy.chunks(per_search.max(1)).map(|changes| finder.search(changes, DRY_RUN_WAIT, false));
     let found = join_all(Vec::from_iter(searches)).await.into_iter().flatten();
     for ((verdict, change), losses) in open.iter_mut().zip(&lossy).zip(found) {
-        verdict.losses = if losses.is_empty() { Vec::from_iter(later_loss(finder, &image, change)) } else { losses };
+        let later =
+            later_loss(finder, &image, change).filter(|later| losses.iter().all(|loss| loss.kind != later.kind));
+        verdict.losses = later.into_iter().chain(losses).collect();
     }
     Ok(verdicts)
 }
