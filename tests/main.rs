@@ -15,6 +15,7 @@ mod console;
 mod containers;
 mod crossings;
 mod damage;
+mod declared;
 mod dev;
 mod disk;
 mod doctor;

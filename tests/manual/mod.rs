@@ -44,7 +44,7 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 type Check = fn(&Reader, &str);
 
 /// The blocks of `docs/operate/`, in an order that works on the cluster that `docs/operations.md` starts.
-const OPERATIONS: [(&str, Check); 14] = [
+const OPERATIONS: [(&str, Check); 19] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
     }),
@@ -94,6 +94,11 @@ const OPERATIONS: [(&str, Check); 14] = [
         let records = reader.run("highwater consume events --from-beginning --until-end | wc -l");
         assert_eq!(records.lines().last(), Some("0"), "{records}");
     }),
+    ("declare", |reader, _| assert!(reader.ask(&["topic", "list"]).contains("refunds"))),
+    ("prune", |reader, _| assert!(!reader.ask(&["topic", "list"]).contains("refunds"))),
+    ("every key", |reader, _| assert!(reader.ask(&["schema", "show", "invoices-value"]).contains("Money total"))),
+    ("export", |reader, _| assert!(reader.run("cat cluster.yaml").contains("  - name: orders\n    partitions: 6"))),
+    ("strimzi", |reader, _| assert!(reader.ask(&["topic", "list"]).contains("returns"))),
     ("backup", |reader, _| {
         reader.run("highwater topic create later");
     }),

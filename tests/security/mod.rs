@@ -1,7 +1,7 @@
 //! Tests TLS, logins, ACLs, quotas and the admin port's roles on real nodes. All traffic stays on loopback.
 
 mod acl;
-mod admin_commands;
+pub mod admin_commands;
 mod admin_port;
 mod admin_setup;
 mod client_properties;
