@@ -47,7 +47,8 @@ def get(path):
 
 def watch(path):
     """Yields the type and the object of each event."""
-    with request("GET", f"{path}?watch=true&timeoutSeconds=86400", timeout=None) as response:
+    # A start at the newest version would wait for a report of progress, which conda-forge's etcd does not send.
+    with request("GET", f"{path}?watch=true&resourceVersion=0&timeoutSeconds=86400", timeout=None) as response:
         for event in map(json.loads, response):
             assert event["type"] != "ERROR", event
             yield event["type"], event["object"]
