@@ -149,10 +149,12 @@ after() {
   [ -z "$ACLS" ] || retry 60 add_acls
 }
 
-# Pods start or restart meanwhile, so failures that may pass are repeated.
+# Pods start or restart meanwhile, so failures that may pass are repeated. The Job gives up within Helm's default timeout,
+# so that Helm prints the reason.
 apply() {
-  local code deadline=$((SECONDS + 1800))
+  local code deadline
   retry 1800 read_members
+  deadline=$((SECONDS + 240))
   while :; do
     code=0
     # shellcheck disable=SC2086 # The flags are words.
