@@ -8,6 +8,8 @@
 # From the host: Kafka at localhost:19092,localhost:29092,localhost:39092.
 # From other containers on the network deploy_highwater: highwater-1:9092,highwater-2:9092,highwater-3:9092.
 # The schema registry is at http://localhost:18081 (18082, 18083), and for containers at http://highwater-1:8081.
+# `docker compose -f deploy/docker-compose.yml run --rm apply` makes the cluster match the files in deploy/declared, or
+# the file or directory in the variable APPLY.
 # Nodes find each other by name each time they connect, so addresses may change at every restart.
 #
 # Linux also gives ports above 32767 to outgoing connections. If node 3 fails with "address already in use", try again
@@ -95,6 +97,26 @@ services:
       - "${ADMIN_IP:-127.0.0.1}:${NODE_3_ADMIN_PORT:-39094}:9094"
       - "${ADMIN_IP:-127.0.0.1}:18083:8081"
     volumes: ["highwater-3:/var/lib/highwater"]
+
+  # Runs only on request. Arguments behind the service's name, such as --diff, go to `highwater apply`.
+  apply:
+    image: highwater:${HIGHWATER_TAG:-latest}
+    pull_policy: never
+    profiles: [apply]
+    networks: [highwater]
+    # A topic that is created before all brokers have started would get fewer replicas by default.
+    depends_on:
+      highwater-1: {condition: service_healthy}
+      highwater-2: {condition: service_healthy}
+      highwater-3: {condition: service_healthy}
+    # Files with passwords are readable only by their owner.
+    user: root
+    entrypoint: ["/usr/local/bin/highwater", "apply", "--file", "/declared"]
+    healthcheck: {disable: true}
+    environment:
+      HIGHWATER_ADMIN: highwater-1:9094,highwater-2:9094,highwater-3:9094
+    volumes:
+      - {type: bind, source: "${APPLY:-./declared}", target: /declared, read_only: true}
 
 networks:
   highwater: {}
