@@ -98,6 +98,11 @@ tolerate_only_return() {
   echo "$1, but the pods have worked with these values before"
 }
 
+# A lag that has begun in this moment does not count. The guard waits for its end.
+is_always_needed() {
+  [[ $(highwater broker can-stop "$1" -o json 2>/dev/null) =~ \"causes_downtime\":\ *true ]] && ! highwater broker can-stop "$1"
+}
+
 check_nodes() {
   local id
   [ -n "${CHECK:-}" ] || return 0
@@ -105,7 +110,7 @@ check_nodes() {
   for id in $(staying_nodes); do
     highwater broker can-stop "$id" --wait 15s --allow-downtime ||
       { tolerate_only_return "node $id cannot stop now" && return; }
-    [ "$CHECK" != strict ] || highwater broker can-stop "$id" --wait 3s || refuse_downtime "node $id is always needed"
+    [ "$CHECK" != strict ] || ! is_always_needed "$id" || refuse_downtime "node $id is always needed"
   done
 }
 

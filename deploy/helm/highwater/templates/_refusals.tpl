@@ -26,6 +26,14 @@
 {{- if ne (join "," $running) (join "," $wanted) -}}
 {{- fail "Kubernetes allows no change of persistence.extraDisks after the installation: enlarge the volumes, or add brokers" -}}
 {{- end -}}
+{{- else -}}
+{{- range (and .Release.IsUpgrade (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items) | default list -}}
+{{- $labels := .spec.selector.matchLabels | default dict -}}
+{{- $isOwn := and (eq (get $labels "app.kubernetes.io/name") "highwater") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) -}}
+{{- if and $isOwn (eq (get $labels "app.kubernetes.io/component") "node") -}}
+{{- fail (printf "a new name would stop all nodes, and start an empty cluster: set fullnameOverride=%s" .metadata.name) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- $volumes := list "data" "chart" "run" "tls" "external-tls" "tokens" "service-account" "highwater-tmp" -}}
 {{- range $v.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end -}}
