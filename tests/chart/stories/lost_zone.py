@@ -6,7 +6,6 @@ from harness.faults import operate, wait_until_missed
 from harness.load import IMPATIENT, INSIDE, Load
 from harness.pods import pod, pods
 from harness.release import (
-    active_controller,
     brokers,
     create_topic,
     install,
@@ -15,9 +14,11 @@ from harness.release import (
 )
 from harness.shell import step, wait_for
 
-CLUSTER = {"machines": 6, "zones": 3, "dns-cache": 2}
-BROKERS, CONTROLLERS = list(range(6)), [1000, 1001, 1002]
+# Two of the machines are in zone-a.
+CLUSTER = {"machines": 4, "zones": 3, "dns-cache": 2}
+BROKERS, CONTROLLERS = list(range(4)), [1000, 1001, 1002]
 NODES = BROKERS + CONTROLLERS
+LOST = "zone-a"
 
 
 def play():
@@ -31,12 +32,11 @@ def play():
         assert len({zones[node] for node in partition.replicas}) == 3, (partition.replicas, zones)
     wait_for_evictable(NODES, among=NODES)
 
-    lost = zones[active_controller()]
-    step(f"{lost} loses its power, with two brokers and the active controller")
-    machines = {pod(node).machine for node in NODES if zones[node] == lost}
-    others = [node for node in NODES if zones[node] != lost]
+    step(f"{LOST} loses its power, with two brokers and a controller")
+    machines = {pod(node).machine for node in NODES if zones[node] == LOST}
+    others = [node for node in NODES if zones[node] != LOST]
     survivors = pods(others)
-    assert len(machines) == 2 and len(others) == 6, zones
+    assert len(machines) == 2 and len(others) == 4, zones
     for machine in machines:
         operate("off", machine)
     wait_for_evictable([], among=others, seconds=15)

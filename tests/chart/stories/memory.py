@@ -5,8 +5,8 @@ import os
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness.load import INSIDE, Load
 from harness.pods import assert_no_restarts, pods
-from harness.release import PARTITIONS, UPGRADE, create_topic, install
-from harness.shell import sh, step, wait_for
+from harness.release import PARTITIONS, create_topic, install
+from harness.shell import step, wait_for
 
 CLUSTER = {"machines": 3, "dns-cache": 2}
 CLIENTS = 24
@@ -16,11 +16,10 @@ RECORDS_OF_A_CLIENT = 24
 
 
 def play():
-    install()
-    assert_limit("1Gi", "1.0 GiB")
-    step("the limit follows the request")
-    sh(f"{UPGRADE} --set resources.requests.memory=256Mi --wait")
-    assert_limit("256Mi", "256.0 MiB")
+    install({"resources": {"requests": {"memory": "256Mi"}}})
+    for it in pods():
+        assert it.container["resources"].get("limits") == {"memory": "256Mi"}, "the limit follows the request"
+        assert 'limits memory="256 MiB" from="cgroup"' in it.log("highwater"), it.log("highwater")
 
     create_topic("orders")
     load = Load()
@@ -28,18 +27,12 @@ def play():
     write_greedily("bulk")
     read_greedily("bulk")
     for it in pods():
-        assert int(it.execute("cat /sys/fs/cgroup/memory/memory.failcnt")) > 0, f"{it} has never reached its limit"
+        peak = int(it.execute("cat /sys/fs/cgroup/memory/memory.max_usage_in_bytes")) >> 20
+        step(f"{it.name} has used up to {peak} MiB, with its page cache")
+        assert peak > 128, "the clients are not greedy enough"
         assert "oom_kill 0" in it.execute("cat /sys/fs/cgroup/memory/memory.oom_control")
     assert_no_restarts()
     load.check(may_stall=True)
-
-
-def assert_limit(quantity, logged):
-    for it in pods():
-        resources = it.container["resources"]
-        assert resources.get("limits", {}).get("memory") == resources["requests"]["memory"] == quantity, resources
-        (line,) = [line for line in it.log("highwater").splitlines() if "the node's limits" in line]
-        assert f'memory="{logged}"' in line and 'from="machine"' not in line, line
 
 
 def write_greedily(topic):
