@@ -52,6 +52,11 @@ if [ "$code" != 0 ]; then
 fi
 
 if [ -d /declared ] && [[ " ${absent[*]}" != *" /secrets/"* ]]; then
-  highwater apply --check -f /declared --secrets /secrets || refuse "the values under apply are wrong"
+  secrets=()
+  [ ! -d /secrets ] || secrets=(--secrets /secrets)
+  highwater apply --check -f /declared "${secrets[@]}" || refuse "the values under apply are wrong"
+fi
+if [ -n "${AUTH_ACLS:-}" ] && [ "${checker[0]}" = check ]; then
+  highwater apply --check -f - <<<"$AUTH_ACLS" >/dev/null || refuse "a sentence in auth.acls is wrong"
 fi
 echo "a node can start with these values"

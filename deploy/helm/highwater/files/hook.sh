@@ -158,12 +158,13 @@ after() {
 # so that Helm prints the reason.
 apply() {
   local code deadline
+  [ ! -d /secrets ] || APPLY_FLAGS+=' --secrets /secrets'
   retry 1800 read_members
   deadline=$((SECONDS + 240))
   while :; do
     code=0
     # shellcheck disable=SC2086 # The flags are words.
-    highwater apply -f /declared --secrets /secrets --name "$SET_NAME" $APPLY_FLAGS || code=$?
+    highwater apply -f /declared --name "$SET_NAME" $APPLY_FLAGS || code=$?
     ((code == MAY_PASS && SECONDS < deadline)) || break
     sleep 2
   done

@@ -31,6 +31,12 @@ The container that runs files/check.sh with a broker's settings, as JSON with th
 {{- $all = concat $all (include "highwater.applyVolumes" . | fromYamlArray) -}}
 {{- $wanted = concat $wanted (include "highwater.applyMounts" . | fromYamlArray) -}}
 {{- end -}}
+{{- range $number, $user := $isHook | ternary .Values.auth.users list -}}
+{{- $name := printf "highwater-user-%d" $number -}}
+{{- $items := list (dict "key" ($user.key | default "password") "path" "password") -}}
+{{- $all = append $all (dict "name" $name "secret" (dict "secretName" $user.secretName "items" $items)) -}}
+{{- $wanted = append $wanted (dict "name" $name "mountPath" (printf "/users/%d" $number) "readOnly" true) -}}
+{{- end -}}
 {{- $volumes := list (dict "name" "run" "emptyDir" (dict "medium" "Memory" "sizeLimit" "1Mi")) -}}
 {{- $mounts := list (dict "name" "run" "mountPath" "/run/highwater") -}}
 {{- $required := list -}}
@@ -61,6 +67,9 @@ The container that runs files/check.sh with a broker's settings, as JSON with th
 {{- $_ := set $settings "UNMOUNTED_PATHS" (join "\n" $unmounted) -}}
 {{- $_ := set $settings "REQUIRED_VOLUMES" (join "\n" $required) -}}
 {{- $_ := set $settings "REQUIRED_VARIABLES" (join " " $variables) -}}
+{{- if and $isHook .Values.auth.acls -}}
+{{- $_ := set $settings "AUTH_ACLS" (dict "acls" (uniq .Values.auth.acls) | toYaml | replace "$" "$$") -}}
+{{- end -}}
 {{- if and $isHook (.Values.updates).force }}{{ $_ := set $settings "FORCE" "true" }}{{ end -}}
 {{- if .Values.tls.certManager.issuerRef }}{{ $_ := set $settings "ISSUED_PATH" "/etc/highwater/tls" }}{{ end -}}
 {{- range $key, $value := $settings }}{{ if $value }}{{ $env = prepend $env (dict "name" $key "value" $value) }}{{ end }}{{ end -}}
@@ -81,6 +90,11 @@ affinity:
 {{- end }}
 {{- if .Values.racks.enabled }}
 topologySpreadConstraints:
-  - {topologyKey: {{ quote .Values.racks.nodeLabel }}, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}
+  - topologyKey: {{ quote .Values.racks.nodeLabel }}
+    # Only the label of the zone matters.
+    maxSkew: 1000
+    whenUnsatisfiable: DoNotSchedule
+    labelSelector:
+      matchLabels: {{- include "highwater.releaseLabels" . | nindent 8 }}
 {{- end }}
 {{- end -}}

@@ -16,7 +16,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 0
+  {{- /* The first pod may land on a machine that has just died. These two Jobs take too long to refuse twice. */}}
+  backoffLimit: {{ has $name (list "before-change" "apply") | ternary 0 1 }}
   {{- if hasPrefix "check" $name }}
   # A pod that cannot start must not stay after Helm has given up.
   activeDeadlineSeconds: 1800

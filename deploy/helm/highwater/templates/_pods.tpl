@@ -21,6 +21,8 @@ priorityClassName: {{ quote . }}
 {{/* The spec of the guard and of hooks. They have no data, so they leave a lost machine at once, and not after 5 minutes. */}}
 {{- define "highwater.helperSpec" -}}
 {{ include "highwater.podSpec" . }}
+# With a grace period, a deleted pod would stay until its kubelet returns, and its Job would never end.
+terminationGracePeriodSeconds: 0
 tolerations:
   - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 1}
   - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 1}

@@ -79,8 +79,6 @@ spec:
     spec:
       {{- include "highwater.helperSpec" . | nindent 6 }}
       serviceAccountName: {{ $name }}
-      # The guard has nothing to save.
-      terminationGracePeriodSeconds: 1
       affinity:
         {{- with .Values.nodeAffinity }}
         nodeAffinity: {{- toYaml . | nindent 10 }}
