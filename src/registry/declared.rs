@@ -10,7 +10,7 @@ use super::view::{Shown, View};
 pub enum Step {
     /// The subject has the schema.
     Nothing,
-    Register(Request),
+    Register(Box<Request>),
     /// Adds the version with its number and its id.
     Import(Copied),
 }
@@ -41,7 +41,7 @@ pub fn step(view: &View, entry: &Entry, now_ms: i64) -> Outcome<(Step, View)> {
     view.check_open()?;
     match register::plan(view, &request, now_ms)? {
         Registration::Known(_) => Ok((Step::Nothing, view.clone())),
-        Registration::New { change, .. } => Ok((Step::Register(request), view.after(&change)?)),
+        Registration::New { change, .. } => Ok((Step::Register(Box::new(request)), view.after(&change)?)),
     }
 }
 

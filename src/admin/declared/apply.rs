@@ -108,7 +108,7 @@ async fn add_schema(parts: &AdminParts, version: SchemaVersion) -> Outcome<()> {
     let (registry, entry) = (&parts.registry, messages::to_entry(version)?);
     match registry.read(move |view| Ok(declared::step(view, &entry, clock::wall_ms())?.0)).await? {
         Step::Nothing => Ok(()),
-        Step::Register(request) => registry.register(request, |_, _, _| Ok(())).await.map(drop),
+        Step::Register(request) => registry.register(*request, |_, _, _| Ok(())).await.map(drop),
         Step::Import(copied) => registry.copy(Arc::new(copied), Origin::Import, false).await.map(drop),
     }
 }

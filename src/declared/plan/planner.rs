@@ -26,6 +26,8 @@ pub(super) struct Planner<'a> {
     pub leftovers: Vec<String>,
     /// The objects that this set leaves to others.
     pub shared: Vec<String>,
+    /// The values that the plan changes, and that another set has declared.
+    pub contested: Vec<String>,
 }
 
 impl<'a> Planner<'a> {

@@ -106,7 +106,7 @@ fn a_set_leaves_an_object_to_another_that_declares_it() {
     let after = make(&declared("{}"), &state, PRUNE);
     assert!(after.steps.is_empty() && after.released == state.sets["mine"].members, "{:?}", lines(&after));
     let changed = make(&declared("cluster: {configs: {max.connections: 8}}"), &state, KEEP);
-    assert!(changed.notes[0].starts_with("the set theirs has declared max.connections"));
+    assert!(changed.notes[0].ends_with("back: max.connections of the cluster (set theirs)"));
 }
 
 #[test]

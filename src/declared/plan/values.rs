@@ -109,10 +109,7 @@ fn push<'a>(
         let member = members::of_value(planner.state, owner, name);
         step.pruned.extend(member.filter(|_| new.is_none()));
         if let Some(other) = member.and_then(|member| planner.other_set(member)).filter(|_| old.is_some()) {
-            planner
-                .plan
-                .notes
-                .push(format!("the set {other} has declared {name} of {owner} too, and may change it back"));
+            planner.contested.push(format!("{name} of {owner} (set {other})"));
         }
     }
     planner.plan.steps.push(step);

@@ -8,15 +8,15 @@ use crate::step::{Phase, Plan};
 use highwater_text::words::listed;
 
 pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOptions<'_>) -> Plan {
-    let (plan, kept, leftovers, shared) = Default::default();
-    let mut planner = Planner { declared, state, options, plan, kept, leftovers, shared };
+    let (plan, kept, leftovers, shared, contested) = Default::default();
+    let mut planner = Planner { declared, state, options, plan, kept, leftovers, shared, contested };
     topics::plan(&mut planner);
     values::plan(&mut planner);
     access::plan_acls(&mut planner);
     access::plan_users(&mut planner);
     subjects::plan(&mut planner);
 
-    let Planner { mut plan, kept, leftovers, shared, .. } = planner;
+    let Planner { mut plan, kept, leftovers, shared, contested, .. } = planner;
     plan.steps.sort_by_key(|step| step.phase);
     if let Some(name) = options.set {
         let none = Default::default();
@@ -27,6 +27,7 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
     let notes = [
         (!leftovers.is_empty()).then(|| format!("no longer declared, and kept without --prune: {}", listed(leftovers))),
         (!shared.is_empty()).then(|| format!("no longer declared, and left to another set: {}", listed(shared))),
+        (!contested.is_empty()).then(|| format!("another set may change these back: {}", listed(contested))),
         (!state.enforces_acls && (has(Phase::AddDenials) || has(Phase::AddPermissions)))
             .then(|| "ACLs are stored, but not enforced yet: set authorizer.class.name=standard on every node".into()),
         (state.awaits_restore && has(Phase::CreateTopics)).then(|| {
