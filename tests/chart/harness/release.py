@@ -114,7 +114,7 @@ def may_evict(node):
 
 def wait_for_evictable(expected, among=range(3), seconds=90):
     wait_for(f"of the pods {list(among)}, only {expected} may be evicted",
-             lambda: [node for node in among if may_evict(node)] == expected, seconds)
+             lambda: all(may_evict(node) == (node in expected) for node in among), seconds)
 
 
 def wait_for_service(count):
