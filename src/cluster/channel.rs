@@ -122,6 +122,7 @@ fn is_idempotent(intent: &Intent) -> bool {
         | Intent::ChangeGroups(_)
         | Intent::ChangeSchemas(_)
         | Intent::ChangeHistory(_)
+        | Intent::ChangeSet(_)
         | Intent::CreateMirrorTopics { .. }
         | Intent::GrowMirrorTopics { .. }
         | Intent::CommitTier { .. }

@@ -71,6 +71,7 @@ pub(crate) fn parts(intent: Intent) -> Vec<Intent> {
         | Intent::ChangeByLeaders(_)
         | Intent::ChangeSchemas(_)
         | Intent::ChangeHistory(_)
+        | Intent::ChangeSet(_)
         | Intent::ChangeVoters(_)) => vec![whole],
     }
 }

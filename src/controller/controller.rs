@@ -27,7 +27,7 @@ use highwater_metadata::quorum::Quorum;
 use highwater_metadata::quorum::error::ProposeError;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::{clock, random};
-use highwater_proto::metadata::{ForkReport, HistoryChange, LeadersChange, SchemasChange, change};
+use highwater_proto::metadata::{ForkReport, HistoryChange, LeadersChange, SchemasChange, SetChange, change};
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -216,15 +216,17 @@ impl Controller {
                 let result = if let Answer::Refused(error) = answer { Err(error.into()) } else { Ok(()) };
                 Ok((index, IntentAnswer::Results(vec![result])))
             }
+            Intent::ChangeSet(encoded) => {
+                let change =
+                    SetChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
+                let command = Command::from(change::Kind::Set(change));
+                let _room = self.capacity.admit(&self.quorum, &command).await?;
+                let (index, answer) = self.propose(command).await?;
+                Ok((index, one_result(answer)))
+            }
             Intent::ChangeHistory(encoded) => {
                 let change =
                     HistoryChange::decode(&encoded[..]).map_err(|error| ControllerError::Refused(error.to_string()))?;
-                if let Some(change) = change.set {
-                    let command = Command::from(change::Kind::Set(change));
-                    let _room = self.capacity.admit(&self.quorum, &command).await?;
-                    let (index, answer) = self.propose(command).await?;
-                    return Ok((index, one_result(answer)));
-                }
                 // A report of a fork that has not begun yet asks for one.
                 if !change.forks.is_empty() && change.forks.iter().all(|it| it.fork_epoch > it.leader_epoch) {
                     return self.elect_longest(&image, &change.forks).await;

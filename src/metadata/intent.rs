@@ -148,6 +148,8 @@ pub enum Intent {
     ChangeByLeaders(Vec<u8>),
     /// Ends these parts of the hold on deletions. Known since 0.6.0, at every level.
     EndHold(Vec<HoldPart>),
+    /// An encoded `SetChange`. Answers one result. Known since 0.6.0.
+    ChangeSet(Vec<u8>),
 }
 
 impl From<LeadersChange> for Intent {
@@ -164,7 +166,7 @@ impl From<HistoryChange> for Intent {
 
 impl From<SetChange> for Intent {
     fn from(change: SetChange) -> Intent {
-        HistoryChange { set: Some(change), ..HistoryChange::default() }.into()
+        Intent::ChangeSet(change.encode_to_vec())
     }
 }
 

@@ -105,6 +105,7 @@ impl Intent {
             Intent::ChangeSchemas(_) => Some(Feature::Schemas),
             Intent::EndHold(_) => Some(Feature::Hold),
             Intent::ChangeHistory(_) => Some(Feature::Forks),
+            Intent::ChangeSet(_) => Some(Feature::Sets),
             Intent::ChangeByLeaders(_) => Some(Feature::StoredPurges),
         }
     }
