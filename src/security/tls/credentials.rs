@@ -65,6 +65,7 @@ pub struct Credentials {
     algorithms: Algorithms,
     /// When the certificate or one of its issuers expires, in seconds since 1970.
     pub expiry_seconds: i64,
+    names_advertised_hosts: bool,
 }
 
 impl PortSettings {
@@ -86,7 +87,12 @@ impl PortSettings {
         Ok(Contents { certificate, key, cas, crl: self.crl.as_deref().map(PemFile::read).transpose()? })
     }
 
-    pub(crate) fn credentials(&self, contents: &Contents) -> Result<Credentials, TlsError> {
+    /// `former` are the credentials in use. If clients can verify those, they must be able to verify the new ones too.
+    pub(crate) fn credentials(
+        &self,
+        contents: &Contents,
+        former: Option<&Credentials>,
+    ) -> Result<Credentials, TlsError> {
         let unusable = |reason| FileProblem::Certificate(reason).at(&contents.certificate.path);
         let (store_password, key_password) = (self.files.store_password.as_ref(), self.files.key_password.as_ref());
         let open = |file: &StoreFile| file.identity(store_password.map(Secret::text), key_password.map(Secret::text));
@@ -117,12 +123,17 @@ impl PortSettings {
             (serve(&algorithms, &own, &trust, self.client_auth)?, client)
         };
         let (server, client) = (Arc::new(server), Arc::new(client));
-        let credentials = Credentials { server, client, own, trust, algorithms, expiry_seconds };
         let hosts = self.advertised.iter().try_for_each(|address| check_host(&chain[0], address));
+        let names_advertised_hosts = hosts.is_ok();
+        let credentials =
+            Credentials { server, client, own, trust, algorithms, expiry_seconds, names_advertised_hosts };
         if let Purpose::Nodes { names } = &self.purpose {
             let checked = credentials.verify(&chain).and_then(|()| node_names::check(names, &chain)).and(hosts);
             checked.map_err(|reason| unusable(format!("other nodes would refuse it: {reason}")))?;
         } else if let Err(reason) = hosts {
+            if former.is_some_and(|former| former.names_advertised_hosts) {
+                return Err(unusable(format!("clients would refuse it: {reason}")));
+            }
             logging::warn!(listener = self.name, %reason, "clients that check host names will refuse the certificate");
         }
         Ok(credentials)

@@ -39,7 +39,7 @@ pub(crate) enum Reload {
 impl WatchedCredentials {
     pub(crate) fn load(settings: PortSettings) -> Result<Arc<WatchedCredentials>, TlsError> {
         let in_use = settings.read()?;
-        let current = ArcSwap::from_pointee(settings.credentials(&in_use)?);
+        let current = ArcSwap::from_pointee(settings.credentials(&in_use, None)?);
         let last_read = Some(in_use.clone());
         let history = Mutex::new(History { in_use, last_read, is_failure_reported: false, expiry_warned_seconds: 0 });
         Ok(Arc::new(WatchedCredentials { settings, current, history }))
@@ -67,7 +67,7 @@ impl WatchedCredentials {
         if read.as_ref().is_ok_and(|contents| *contents == history.in_use) {
             return Reload::Unchanged;
         }
-        match read.and_then(|contents| Ok((self.settings.credentials(&contents)?, contents))) {
+        match read.and_then(|contents| Ok((self.settings.credentials(&contents, Some(&self.current()))?, contents))) {
             Ok((credentials, contents)) => {
                 self.current.store(Arc::new(credentials));
                 history.in_use = contents;

@@ -25,6 +25,13 @@ fn good_files_replace_the_old_ones_and_bad_files_do_not() {
         params.not_after = end;
     });
     let (files, certificate) = (nodes.node_certificate(1), fs::read(&renewed.certificate).unwrap());
+    let misnamed = old.issue("misnamed", |params| {
+        params.subject_alt_names = rcgen::CertificateParams::new(["other.example".into()]).unwrap().subject_alt_names;
+    });
+    fs::copy(&misnamed.certificate, &files.certificate).unwrap();
+    fs::copy(&misnamed.key, &files.key).unwrap();
+    wait_logged(&nodes, 1, "other nodes would refuse it");
+    assert_eq!(served(old, old), [true; 2], "a certificate without the advertised host");
     for (bytes, reason) in [(&certificate[..200], "cut off or damaged"), (&certificate[..], "is not the key of")] {
         fs::write(&files.certificate, bytes).unwrap();
         wait_logged(&nodes, 1, reason);
