@@ -28,6 +28,8 @@ pub(crate) struct Pod {
     pub is_ready: bool,
     /// The node's container runs, as far as Kubernetes knows.
     pub is_running: bool,
+    /// The node has passed its startup probe.
+    pub has_started: bool,
     /// The node has crashed, or its pod cannot start, and it has not come up since.
     pub is_failing: bool,
     pub is_terminating: bool,
@@ -87,7 +89,7 @@ impl Release {
         let unready = || self.pods.iter().filter(|pod| !pod.is_ready);
         let broken = || unready().filter(|pod| pod.is_outdated && !pod.is_terminating);
         let yields_to_force = |pod: &&Pod| pod.verdict.is_none() || self.can_stop(pod) || unchanged_for >= FORCE_AFTER;
-        if let Some(pod) = broken().find(yields_to_force).filter(|_| self.policy.force) {
+        if let Some(pod) = broken().find(yields_to_force).filter(|_| self.may_force(unchanged_for)) {
             return Step::Delete(pod);
         }
         // A rollback must heal a cluster that has also lost a machine, so it waits for no other pod.
@@ -110,6 +112,19 @@ impl Release {
             None if unchanged_for < self.policy.pause => Step::Wait("minReadySeconds have not passed".to_string()),
             None => Step::Evict(next),
         }
+    }
+
+    /// A forced update tries its template on one pod first. A template that cannot start would else reach every pod as
+    /// soon as the quorum is lost.
+    fn may_force(&self, unchanged_for: Duration) -> bool {
+        let mut updated = self.pods.iter().filter(|pod| !pod.is_outdated).peekable();
+        let is_first_under_way = self.pods.len() < self.pods_wanted || self.pods.iter().any(|pod| pod.is_terminating);
+        self.policy.force
+            && match updated.peek() {
+                Some(_) => updated.any(|pod| pod.has_started),
+                // A pod on a lost machine never ends.
+                None => !is_first_under_way || unchanged_for >= FORCE_AFTER,
+            }
     }
 
     /// Tells whether an unready pod may get its proven template back now.
@@ -162,6 +177,7 @@ mod tests {
             is_outdated: word.contains('o'),
             is_ready: word.contains('r'),
             is_running: !word.contains('x'),
+            has_started: !word.contains('x'),
             is_failing: word.contains('f'),
             is_terminating: word.contains('t'),
             returns: [('p', Return::FromProven), ('u', Return::FromUnproven)]
@@ -192,6 +208,11 @@ mod tests {
             ("or? ? ?", true, 99, "wait"),
             ("orw ow ow", true, 59, "wait"),
             ("orw ow ow", true, 60, "delete 1"),
+            // A forced update has lost its quorum, and its template is untried or fails.
+            ("o? o? fx?", true, 99, "wait"),
+            ("o? o? x?", true, 99, "wait"),
+            ("o? o? ot?", true, 59, "wait"),
+            ("o? o? ot?", true, 60, "delete 0"),
             // Rollbacks, while the machine of pod 0 is away.
             ("? ? oux?", false, 0, "delete 2"),
             ("? ? ou?", false, 0, "delete 2"),

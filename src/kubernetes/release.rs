@@ -75,6 +75,7 @@ fn pod(found: &Value, stateful_set: &str, revision: &Value) -> Option<Pod> {
     let scheme = if container["readinessProbe"]["httpGet"]["scheme"] == "HTTPS" { "https" } else { "http" };
     let is_terminating = !metadata["deletionTimestamp"].is_null();
     let node_status = items(&status["containerStatuses"]).find(|container| container["name"] == "highwater");
+    let has_started = node_status.is_some_and(|container| container["started"] == true);
     let trouble = trouble(status);
     let has_failed = containers(status).any(|container| container["restartCount"].as_u64() > Some(0))
         || trouble.as_ref().is_some_and(|reason| reason.contains("BackOff") || reason.contains("Err"));
@@ -85,7 +86,8 @@ fn pod(found: &Value, stateful_set: &str, revision: &Value) -> Option<Pod> {
         admin_url: status["podIP"].as_str().map(|ip| format!("{scheme}://{}", host_and_port(ip, ADMIN_PORT))),
         is_ready: is_ready(found) && !is_terminating,
         is_running: node_status.is_some_and(|container| !container["state"]["running"].is_null()),
-        is_failing: has_failed && node_status.is_none_or(|container| container["started"] != true),
+        has_started,
+        is_failing: has_failed && !has_started,
         trouble,
         is_terminating,
         is_outdated: metadata["labels"]["controller-revision-hash"] != *revision,
