@@ -20,6 +20,7 @@ use highwater_platform::random;
 use highwater_text::escape::escaped;
 use highwater_text::words::{counted, listed};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// The plans that one command carries out. A second one is needed only if somebody else changes the cluster meanwhile.
@@ -169,6 +170,16 @@ impl Apply {
             if self.dry_run {
                 return Ok(());
             }
+            // A topic that was empty at the question may have records by the time of the answer.
+            let confirmed = kinds_of_losses(&plan);
+            if !self.yes && !confirmed.is_empty() {
+                let (_, newer) = self.verified_plan(declared, calls).await?;
+                if !kinds_of_losses(&newer).is_subset(&confirmed) {
+                    return Err(transient(format!(
+                        "{outcome}, because the losses have changed; run the command again"
+                    )));
+                }
+            }
 
             let (claimed, released) = (Vec::from_iter(plan.claimed), Vec::from_iter(plan.released));
             // Another set may prune an object just before this one claims it, so a claim needs a new plan too.
@@ -246,6 +257,12 @@ impl Apply {
             }
         }
     }
+}
+
+/// Returns the losses without their numbers, which change all the time in a busy topic.
+fn kinds_of_losses(plan: &Plan) -> BTreeSet<(&str, String)> {
+    let of_steps = plan.steps.iter().flat_map(|step| step.losses.iter().map(|loss| (step.object.as_str(), loss)));
+    of_steps.map(|(object, loss)| (object, loss.replace(|it: char| !it.is_alphabetic(), ""))).collect()
 }
 
 fn refuse(plan: &Plan, outcome: &str) -> anyhow::Result<()> {

@@ -96,6 +96,7 @@ fn a_wrong_file_or_a_refused_plan_changes_nothing() {
     assert!(!site.cluster.dir.exists(), "the file is read before anything starts");
     site.shell.ok(&site.dev("highwater", ""));
     let old = "topics:\n- {name: a, partitions: 2}\n- {name: safe, configs: {highwater.protected: true}}\n\
+        - {name: table, configs: {cleanup.policy: compact, min.compaction.lag.ms: 9000}}\n\
         schemas: [{subject: s, format: avro, text: '\"int\"'}]";
     site.apply(old, "", 0, &[]);
     site.shell.ok("seq 10 | highwater produce a");
@@ -107,6 +108,7 @@ fn a_wrong_file_or_a_refused_plan_changes_nothing() {
         ("- {name: safe, configs: {retention.ms: 5}}", "--yes", 1, "a.yaml:4: topic safe: topic 'safe' is protected"),
         ("- {name: a, configs: {retention.ms: 1}}", "", 1, "retention.ms=1 deletes up to 10 records"),
         ("- {name: a, configs: {retention.ms: 86400000}}", "", 1, "will keep fewer records"),
+        ("- {name: table, configs: {min.compaction.lag.ms: 1}}", "", 1, "tombstones of topic table earlier"),
         ("- {name: a, configs: {cleanup.policy: compact}}", "", 1, "compaction deletes"),
         ("schemas: [{subject: s, format: avro, text: '\"string\"'}]", "--yes", 1, "a.yaml:4: subject s: Schema being"),
         ("schemas: [{subject: t, format: avro, text: '\"long\"', id: 1, version: 1}]", "", 1, "leave out `id`"),

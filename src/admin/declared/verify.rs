@@ -6,6 +6,7 @@ use crate::schemas::service::plan_settings;
 use futures::future::join_all;
 use highwater_admin_api::role::CallerRole;
 use highwater_admin_context::errors;
+use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentError};
 use highwater_metadata::losses::LossyChange;
@@ -81,8 +82,15 @@ fn later_loss(finder: &Finder, image: &Image, change: &LossyChange) -> Option<Lo
         LossyChange::Configs(change) => {
             let stricter = image.stricter_retentions(&finder.parts.config.kafka, change);
             let names = Vec::from_iter(stricter.iter().map(|(topic, _)| &topic.name));
-            let topics = (!names.is_empty()).then(|| named("topic", &names))?;
-            (LossKind::Retention, format!("{topics} will keep fewer records; none of them is due yet"))
+            let compacted = image.earlier_compactions(&finder.parts.config.kafka, change, |name| !is_internal(name));
+            let sentences = [
+                (!names.is_empty())
+                    .then(|| format!("{} will keep fewer records; none of them is due yet", named("topic", &names))),
+                (!compacted.is_empty()).then(|| {
+                    format!("compaction will delete old values or tombstones of {} earlier", named("topic", &compacted))
+                }),
+            ];
+            (LossKind::Retention, sentences.into_iter().flatten().reduce(|one, other| format!("{one}; {other}"))?)
         }
         LossyChange::Delete(id) => {
             (LossKind::Records, format!("this deletes topic {}, which has no records now", image.topic(*id)?.name))
@@ -92,14 +100,15 @@ fn later_loss(finder: &Finder, image: &Image, change: &LossyChange) -> Option<Lo
     Some(Loss { kind: kind.into(), records: Some(0), description })
 }
 
-/// Tells whether each stored key of a user is among the given ones. Only admins get this far.
+/// Tells whether a user has a key for SCRAM-SHA-512, and each of its keys is among the given ones. Only admins get this far.
 fn has_password(image: &Image, kind: &Kind) -> bool {
     let Kind::SetPassword(request) = kind else { return false };
     image.access.users.get(&request.name).is_some_and(|stored| {
-        stored.iter().all(|(mechanism, credential)| {
-            let given = request.keys.iter().find(|keys| keys.mechanism == Mechanism::Scram(*mechanism).name());
-            given.is_some_and(|given| are_equal(&given.stored_key, &credential.stored_key))
-        })
+        stored.iter().any(|(mechanism, _)| Mechanism::Scram(*mechanism).name() == "SCRAM-SHA-512")
+            && stored.iter().all(|(mechanism, credential)| {
+                let given = request.keys.iter().find(|keys| keys.mechanism == Mechanism::Scram(*mechanism).name());
+                given.is_some_and(|given| are_equal(&given.stored_key, &credential.stored_key))
+            })
     })
 }
 

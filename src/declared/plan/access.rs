@@ -86,7 +86,8 @@ pub(super) fn plan_users(planner: &mut Planner<'_>) {
         if planner.prunes(members::of_user(name), || object(name)) {
             let kind = Kind::DeleteUser(DeleteUserRequest { name: name.clone() });
             let step = Step::new(Phase::DeleteUsers, Verb::Delete, object(name), None, Some(kind));
-            planner.plan.steps.push(Step { pruned: vec![members::of_user(name)], ..step });
+            let losses = vec!["its clients can no longer log in, and no export has its password".into()];
+            planner.plan.steps.push(Step { pruned: vec![members::of_user(name)], losses, ..step });
         }
     }
 }

@@ -77,7 +77,7 @@ fn nothing_is_deleted_without_prune_and_the_set_still_remembers_it() {
         "change the cluster max.connections 9 → (not set)",
         "change group g share.auto.offset.reset earliest → (not set)",
         "delete ACL \"bob may read topic a\"!",
-        "delete user bob",
+        "delete user bob!",
         "delete topic a",
     ];
     assert_eq!(plan("{}", &owned(ALL), PRUNE), steps);

@@ -1,5 +1,6 @@
 //! Reads all documents of the given paths, and gathers their mistakes.
 
+use super::node::Node;
 use super::reader::Reader;
 use super::{files, own, schemas, strimzi, yaml};
 use crate::declaration::Declaration;
@@ -36,6 +37,8 @@ pub fn read(paths: &[PathBuf], secrets: Option<&Path>) -> anyhow::Result<Declara
             let text = files::read_text(source, &mut reader.bytes_left).map_err(|reason| anyhow!(reason))?;
             let name = source.map_or_else(|| "standard input".into(), |file| file.display().to_string());
             reader.directory = file.parent().map(PathBuf::from).unwrap_or_default();
+            // A generator that fails leaves an empty file.
+            reader.declared.empty_paths.extend((is_directory && text.trim().is_empty()).then(|| name.clone()));
             has_documents |= read_file(&mut reader, &name, &text, &mut expanded_left);
             by_file.push((is_directory.then_some(real), std::mem::take(&mut reader.mistakes)));
         }
@@ -57,12 +60,17 @@ fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut us
     for document in documents.iter().flatten().filter(|document| !document.is_null()) {
         let done = match document.find("kind") {
             Some(_) => strimzi::read(reader, document),
-            None => own::read(reader, document).map(|()| true),
+            None => own::read(reader, document).map(|()| !is_cut_off(document)),
         };
         has_documents |= done.map_err(|mistake| reader.mistakes.push(mistake)).unwrap_or(true);
     }
     reader.mistakes.sort_by_key(|mistake| mistake.place.line);
     has_documents
+}
+
+/// Tells whether a document has keys but no values, as a template leaves it when its loop gives nothing.
+fn is_cut_off(document: &Node) -> bool {
+    document.entries().is_ok_and(|entries| !entries.is_empty() && entries.iter().all(|entry| entry.value.is_null()))
 }
 
 fn refuse(mistakes: &[Mistake]) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! Finds the files below a path, and reads text as people save it.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use highwater_config::properties;
 use std::fs;
 use std::io::{self, Read};
@@ -29,7 +29,10 @@ pub(super) fn find(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
             match ending.as_deref() {
                 _ if entry.file_name().as_encoded_bytes().starts_with(b".") => {}
                 _ if path.is_dir() => waiting.push((path, depth + 1)),
-                Some("yaml" | "yml" | "json") => found.push(path),
+                // It may stand for a directory, whose objects `--prune` would delete.
+                _ if !path.exists() => bail!("{} is a link to nothing", path.display()),
+                Some("yaml" | "yml" | "json") if path.is_file() => found.push(path),
+                Some("yaml" | "yml" | "json") => bail!("{} is no regular file", path.display()),
                 _ => {}
             }
         }

@@ -1,6 +1,6 @@
 //! Reads Strimzi's `KafkaTopic` and `KafkaUser`, in the versions `v1alpha1` to `v1`. Notes each field that it does not use.
 
-use super::node::Node;
+use super::node::{Node, Value};
 use super::reader::Reader;
 use crate::declaration::{Owner, Topic, User};
 use crate::error::Mistake;
@@ -78,9 +78,17 @@ pub(super) fn read(reader: &mut Reader, document: &Node) -> Result<bool, Mistake
     Ok(true)
 }
 
-/// Notes the fields of a map that are not among `used`.
+/// Notes the fields of a map that are not among `used`. A typo outside `metadata` is a mistake: it could turn a denial into a
+/// permission.
 fn uses(reader: &mut Reader, map: Option<&Node>, path: &str, used: &[&str]) -> Result<(), Mistake> {
     for entry in map.map_or(Ok(&[][..]), Node::entries)?.iter().filter(|entry| !used.contains(&entry.key.as_str())) {
+        let is_meant = |known: &&str| {
+            entry.key.len() <= known.len() + 1
+                && strsim::damerau_levenshtein(&known.to_lowercase(), &entry.key.to_lowercase()) <= 1
+        };
+        if !path.contains(".metadata") && used.iter().any(is_meant) {
+            return Err(entry.place.mistake(unknown("key", &entry.key, used.iter().copied().filter(is_meant))));
+        }
         reader.declared.note_unused(format!("{path}.{:.100}", entry.key), &entry.place);
     }
     Ok(())
@@ -93,14 +101,17 @@ fn choice<T: Copy>(node: &Node, noun: &str, known: &[(&str, T)]) -> Result<T, Mi
 }
 
 fn topic(reader: &mut Reader, document: &Node) -> Result<(), Mistake> {
-    let (metadata, spec) = (document.require("metadata")?, document.require("spec")?);
+    let no_spec = Node { place: document.place.clone(), value: Value::Map(Vec::new()).into() };
+    let (metadata, spec) = (document.require("metadata")?, document.find("spec").unwrap_or(&no_spec));
     let annotations = metadata.get("annotations");
     uses(reader, Some(document), "KafkaTopic", &["apiVersion", "kind", "metadata", "spec"])?;
     uses(reader, Some(metadata), "KafkaTopic.metadata", &["name", "annotations"])?;
     uses(reader, annotations, "KafkaTopic.metadata.annotations", &[MANAGED])?;
     uses(reader, Some(spec), "KafkaTopic.spec", &["topicName", "partitions", "replicas", "config"])?;
     let name = spec.optional_text("topicName")?.map_or_else(|| metadata.name("name"), Ok)?;
-    let is_unmanaged = annotations.and_then(|all| all.get(MANAGED)).is_some_and(|value| value.text() == Ok("false"));
+    let is_unmanaged = annotations
+        .and_then(|all| all.get(MANAGED))
+        .is_some_and(|value| value.text().is_ok_and(|text| text.eq_ignore_ascii_case("false")));
     // Older topic operators made a KafkaTopic for each internal topic too.
     if is_unmanaged || is_internal(name) {
         let reason = if is_unmanaged { format!("with {MANAGED}: false") } else { "of an internal topic".into() };

@@ -130,10 +130,32 @@ fn a_mistake_has_its_file_its_line_and_advice() {
         ("schemas:\n- {subject: s, text: '{\"type\": \"record\"}'}", "a.yaml:2: the schema is not valid"),
         ("schemas:\n- {subject: s, compatibility: some}", "a.yaml:2: Invalid compatibility level"),
         ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopik", "did you mean 'KafkaTopic'?"),
+        (
+            "{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: a}, spec: {configs: {}}}",
+            "a.yaml:1: unknown key 'configs'; did you mean 'config'?",
+        ),
+        (
+            "{apiVersion: kafka.strimzi.io/v1, kind: KafkaUser, metadata: {name: a}, spec: {authorization: \
+                {type: simple, acls: [{resource: {type: cluster}, operation: Alter, Type: deny}]}}}",
+            "a.yaml:1: unknown key 'Type'; did you mean 'type'?",
+        ),
         ("topics:\n- name: a b\n- name: c d", "2 mistakes"),
     ] {
         assert!(mistake(text).contains(wanted), "{text}\ngives: {}", mistake(text));
     }
+}
+
+#[test]
+fn a_cut_off_file_or_a_broken_link_is_no_reason_to_prune() {
+    let empty_paths = ["topics:", "topics: []", "{}"].map(|text| declared(text).empty_paths.len());
+    assert_eq!(empty_paths, [1, 0, 0]);
+    let beside_another = of_files(&[("a.yaml", b"{}"), ("b.yaml", b"\n")]).unwrap().empty_paths;
+    assert!(matches!(&beside_another[..], [only] if only.ends_with("b.yaml")));
+    let root = tempfile::tempdir().unwrap();
+    fs::write(root.path().join("a.yaml"), "{}").and_then(|()| symlink("gone", root.path().join("team"))).unwrap();
+    assert!(
+        read(&[root.path().into()], None).is_err_and(|error| error.to_string().ends_with("team is a link to nothing"))
+    );
 }
 
 #[test]
@@ -175,12 +197,11 @@ items:
 - apiVersion: kafka.strimzi.io/v1beta2
   kind: KafkaTopic
   metadata: {name: orders, namespace: shop, annotations: {strimzi.io/pause-reconciliation: 'true'}}
-  spec: {topicName: Orders, partitions: 3, replicas: 2, config: {retention.ms: 5}, partitons: 4}
+  spec: {topicName: Orders, partitions: 3, replicas: 2, config: {retention.ms: 5}, colour: red}
   status: {topicId: x}
 - apiVersion: kafka.strimzi.io/v1
   kind: KafkaTopic
-  metadata: {name: theirs, annotations: {strimzi.io/managed: 'false'}}
-  spec: {}
+  metadata: {name: theirs, annotations: {strimzi.io/managed: 'False'}}
 ---
 apiVersion: kafka.strimzi.io/v1
 kind: KafkaUser
@@ -223,7 +244,7 @@ spec:
     let unused = [
         "KafkaTopic.metadata.annotations.strimzi.io/pause-reconciliation",
         "KafkaTopic.metadata.namespace",
-        "KafkaTopic.spec.partitons",
+        "KafkaTopic.spec.colour",
         "KafkaTopic.status",
         "KafkaUser.spec.template",
         "an ACL without an effect",
