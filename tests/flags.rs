@@ -54,8 +54,12 @@ const STEPS: &[(&str, &str)] = &[
 /// The options that say which cluster a command acts on, and how it prints. `commands.rs` and `records/` try them.
 const GLOBAL: [&str; 7] = ["admin", "bootstrap", "client-config", "profile", "output", "help", "version"];
 /// Flags that only files in `deploy/` use. `chart/` and `containers/` run those files.
-const DEPLOYED: [&str; 3] =
-    ["kubernetes service-address --host", "kubernetes service-address --node", "serve --ready-line"];
+const DEPLOYED: [&str; 4] = [
+    "kubernetes service-address --host",
+    "kubernetes service-address --port-name",
+    "kubernetes service-address --node",
+    "serve --ready-line",
+];
 
 #[test]
 fn each_flag_has_an_effect_or_is_refused() {

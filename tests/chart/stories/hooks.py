@@ -24,6 +24,7 @@ def play():
 
     step("values that would stop all nodes, or lock all clients out")
     assert "fullnameOverride=highwater" in sh(f"{UPGRADE} --set fullnameOverride=kafka", fails=True)
+    assert "writes would stop" in sh(rf"{UPGRADE} --set 'config.min\.insync\.replicas=3'", fails=True)
     type_in("certificate")
     type_in("secrets")
     assert "Secret shopp is missing" in sh(f"{UPGRADE} --set '{LOGINS},auth.users[0].secretName=shopp'", fails=True)

@@ -120,6 +120,8 @@ before() {
   # Argo CD runs this hook before the installation too.
   [ -n "${HAS_FORMED:-}" ] || getent hosts "$POD_PREFIX-nodes" >/dev/null || exit 0
   [ "${CHECK:-} $VOTERS" != "strict 1" ] || refuse_downtime "the only voter would restart"
+  [ "${CHECK:-} $NEEDS_ALL_REPLICAS" != "strict true" ] ||
+    refuse_downtime "with this min.insync.replicas, writes would stop whenever a broker does"
   if ! retry 6 find_cluster; then
     [ -z "${CHECK:-}" ] || tolerate_only_return "the cluster does not answer"
     # Only a change that keeps all pods can do without the cluster.

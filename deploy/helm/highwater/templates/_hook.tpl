@@ -16,8 +16,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  {{- /* The first pod may land on a machine that has just died. These two Jobs take too long to refuse twice. */}}
-  backoffLimit: {{ has $name (list "before-change" "apply") | ternary 0 1 }}
+  {{- /* The first pod may land on a machine that has just died. Two tries of `apply` would outlast Helm's timeout. */}}
+  backoffLimit: {{ eq $name "apply" | ternary 0 1 }}
   {{- if hasPrefix "check" $name }}
   # A pod that cannot start must not stay after Helm has given up.
   activeDeadlineSeconds: 1800
@@ -68,6 +68,7 @@ spec:
             - {name: CHECK, value: {{ empty $isStrict | ternary "allow-downtime" "strict" }}}
             {{- end }}
             {{- if eq $step "before" }}
+            - {name: NEEDS_ALL_REPLICAS, value: {{ include "highwater.needsAllReplicas" . | quote }}}
             {{- $templates := list }}
             {{- range include "highwater.sets" . | fromYamlArray }}
             {{- $templates = append $templates (include "highwater.templateChecksum" (dict "root" $.root "set" .)) }}
@@ -120,4 +121,12 @@ spec:
               {{- end }}
         {{- end }}
 {{- end -}}
+{{- end -}}
+
+{{/* Not empty if `config` demands so many in-sync replicas that new or internal topics have none to spare. */}}
+{{- define "highwater.needsAllReplicas" -}}
+{{- $factor := 3 -}}
+{{- range $key, $value := .Values.config }}{{ if hasSuffix "replication.factor" $key }}{{ $factor = max $factor $value }}{{ end }}{{ end -}}
+{{- $least := get .Values.config "min.insync.replicas" | int -}}
+{{- if and (gt $least 1) (ge $least (min $factor .Values.replicas)) }}true{{ end -}}
 {{- end -}}
