@@ -156,12 +156,19 @@ after() {
   [ -z "$ACLS" ] || retry 60 add_acls
 }
 
+# A topic that is created before three brokers have registered would get fewer replicas by default.
+has_enough_brokers() {
+  (($(highwater broker list | grep -Ec '^ *[0-9]+ ') >= (REPLICAS < 3 ? REPLICAS : 3))) && return
+  echo "waiting for the brokers to register"
+  return 1
+}
+
 # Pods start or restart meanwhile, so failures that may pass are repeated. The Job gives up within Helm's default timeout,
 # so that Helm prints the reason.
 apply() {
   local code deadline
   [ ! -d /secrets ] || APPLY_FLAGS+=' --secrets /secrets'
-  retry 1800 read_members
+  retry 1800 has_enough_brokers
   deadline=$((SECONDS + 240))
   while :; do
     code=0
