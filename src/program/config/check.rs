@@ -35,6 +35,7 @@ pub(crate) struct Sources {
     set: Vec<(String, String)>,
 }
 
+#[allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
 pub(crate) fn check(sources: &Sources, calls_peers: bool, format: Format) -> anyhow::Result<ExitCode> {
     let Loaded { config, mut findings, .. } = load(sources.file.as_deref(), &sources.set);
     if let Some(config) = &config {
