@@ -177,7 +177,7 @@ apply() {
     ((code == MAY_PASS && SECONDS < deadline)) || break
     sleep 2
   done
-  [ "$code" = 0 ] || echo "the values under apply were not applied. The chart's word for --yes is apply.allowLoss" >&2
+  [ "$code" = 0 ] || echo "the values under apply were not applied. If they need --yes, set apply.allowLoss" >&2
   return "$code"
 }
 
