@@ -37,7 +37,7 @@ pub struct Kind {
     pub changes_left: fn(&Site) -> usize,
 }
 
-pub const KINDS: [Kind; 18] = [
+pub const KINDS: [Kind; 19] = [
     Kind {
         name: "records",
         change: |site, word| site.change(word, "echo $WORD | highwater produce records"),
@@ -185,6 +185,18 @@ pub const KINDS: [Kind; 18] = [
         },
         changes_left: |site| count_distinct_words(&site.run("highwater mirror status")),
     },
+    Kind {
+        name: "sets of `apply`",
+        change: |site, word| drop(apply(site, &declaration(word), &format!("--name {word}"))),
+        changes_left: |site| {
+            // A set shows only the members that exist.
+            let members = WORDS.map(|word| {
+                apply(site, &declaration(word), "");
+                apply(site, "{}", &format!("--name {word} --diff"))
+            });
+            count_distinct_words(&members.concat())
+        },
+    },
 ];
 
 const REGISTER: &str =
@@ -236,6 +248,18 @@ fn find_number(site: &Site, command: &str) -> usize {
     let listed = site.run(&format!("highwater {command} -o json"));
     let is_listed = |value: String| listed.split(|c: char| !c.is_alphanumeric()).any(|word| word == value);
     (1..=2).find(|number| is_listed(format!("{SETTING_DIGITS}{number}"))).unwrap_or(0)
+}
+
+fn declaration(word: &str) -> String {
+    format!("groups: [{{name: {word}, configs: {{share.auto.offset.reset: earliest}}}}]")
+}
+
+/// Returns all that the command prints. The nodes of the last release refuse it.
+fn apply(site: &Site, text: &str, flags: &str) -> String {
+    site.wait_for(&format!(
+        r#"printed=$(echo '{text}' | highwater apply -f - {flags} 2>&1) || echo "$printed" | grep -q 'release 0.6'
+        echo "$printed""#
+    ))
 }
 
 /// Appends three records, which may take the offsets of lost ones. A consumer with these options must get all three.
