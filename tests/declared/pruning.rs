@@ -41,6 +41,25 @@ acls: [a may not read topic gone]";
 }
 
 #[test]
+fn consent_does_not_cover_records_that_arrive_during_the_question() {
+    let site = Site::start(1, "");
+    site.apply(TWO, "--name s", 0, &[]);
+    site.write("a.yaml", ONE);
+    let consent_after = |meanwhile: &str| {
+        format!(
+            r#": >screen
+            {{ timeout 90 sh -c 'until grep -q "to confirm" screen; do sleep 0.05; done'; {meanwhile} >&2; echo apply; }} |
+                script -qefc 'highwater apply -f a.yaml --name s --prune' screen"#
+        )
+    };
+    let produce = "seq 10 | highwater produce b";
+    site.exits(&consent_after(produce), 4, &["has no records now", "the losses have changed"]);
+    assert_eq!(site.topics(), "a b");
+    site.exits(&consent_after(produce), 0, &["as many as 10 records", "1 deleted"]);
+    assert_eq!(site.topics(), "a");
+}
+
+#[test]
 fn a_set_survives_a_restore_and_respects_its_hold() {
     let site = Site::start(1, "--tiered");
     site.apply("topics: [{name: a}, {name: b, configs: {remote.storage.enable: true}}]", "--name s", 0, &[]);

@@ -17,6 +17,27 @@ spec:
   authorization: {type: simple, acls: [{resource: {type: topic, name: orders}, operations: [Read, Write]}]}
 ";
 
+const KEEP_ONLY_SHA_256: &str = r#"
+import sys
+from confluent_kafka.admin import *
+admin = AdminClient({"bootstrap.servers": sys.argv[1]})
+admin.alter_user_scram_credentials([UserScramCredentialDeletion("alice", ScramMechanism.SCRAM_SHA_512)])["alice"].result(60)
+"#;
+
+#[test]
+fn a_user_without_a_key_for_sha_512_gets_one() {
+    if !have("python3", &["-c", "import confluent_kafka"]) {
+        return;
+    }
+    let (site, text) = (Site::start(1, ""), "users: [{name: alice, password: {file: word}}]");
+    site.write("word", "hunter2");
+    site.write("delete.py", KEEP_ONLY_SHA_256);
+    site.apply(text, "", 0, &["1 created"]);
+    site.shell.ok(&format!("python3 delete.py {}", site.cluster.bootstrap()));
+    site.apply(text, "", 0, &["change user alice"]);
+    site.apply(text, "--diff", 0, &[]);
+}
+
 #[test]
 fn a_password_is_set_only_if_it_differs_and_only_admins_can_tell() {
     let site = Site::start(1, "--secure");
