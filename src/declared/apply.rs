@@ -114,7 +114,7 @@ impl Apply {
         ensure!(
             !self.prune || declared.empty_paths.is_empty(),
             "{} has no declaration, so --prune is refused; to declare nothing on purpose, write {{}} into a file",
-            listed(declared.empty_paths.iter().map(|path| if path == "-" { "standard input" } else { path }))
+            listed(&declared.empty_paths)
         );
         Ok(declared)
     }

@@ -31,7 +31,7 @@ pub struct Declaration {
     pub(crate) unmanaged_topics: BTreeSet<String>,
     /// The parts of the files that have no effect, each with its places.
     pub(crate) unused: BTreeMap<String, Vec<Place>>,
-    /// The paths without any document that could declare something. A failed template leaves such input.
+    /// The paths that have no document, or a hollow one. A failed template leaves such input.
     pub(crate) empty_paths: Vec<String>,
 }
 

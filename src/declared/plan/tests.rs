@@ -54,6 +54,18 @@ fn plan(text: &str, state: &ClusterState, options: PlanOptions<'_>) -> Vec<Strin
     lines(&make(&declared(text), state, options))
 }
 
+#[test]
+fn notes_name_the_topics_that_join_a_set_or_grow() {
+    let (mut state, text) =
+        (cluster("topics: [{name: a}, {name: b}]"), "topics: [{name: a, partitions: 2}, {name: b}]");
+    claim(&mut state, "mine", "topics: [{name: a}]");
+    let notes = make(&declared(text), &state, KEEP).notes;
+    assert!(
+        matches!(&notes[..], [joins, grows] if joins.ends_with(": topic b") && grows.contains("topic a")),
+        "{notes:?}"
+    );
+}
+
 const ALL: &str = "
 topics: [{name: a, partitions: 2, configs: {retention.ms: 5}}]
 cluster: {configs: {max.connections: 9}}

@@ -4,8 +4,8 @@ use super::planner::{PlanOptions, Planner};
 use super::{access, subjects, topics, values};
 use crate::declaration::Declaration;
 use crate::state::ClusterState;
-use crate::step::{Phase, Plan};
-use highwater_text::words::listed;
+use crate::step::{Phase, Plan, Step};
+use highwater_text::words::{listed, named};
 
 pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOptions<'_>) -> Plan {
     let (plan, kept, leftovers, shared, contested) = Default::default();
@@ -24,7 +24,18 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
         (plan.claimed, plan.released) = (&kept - stored, stored - &kept);
     }
     let has = |phase| plan.steps.iter().any(|step| step.phase == phase);
+    let joining = Vec::from_iter(state.topics.iter().filter(|(_, it)| plan.claimed.contains(&it.id)).map(|it| it.0));
+    let growing = plan.steps.iter().filter(|step| step.phase == Phase::GrowTopics).filter_map(Step::topic);
+    let growing = Vec::from_iter(growing);
     let notes = [
+        (!joining.is_empty())
+            .then(|| format!("new in the set, so a later --prune can delete them: {}", named("topic", &joining))),
+        (!growing.is_empty()).then(|| {
+            format!(
+                "with more partitions, new records of {} may go to another partition than older ones with their key",
+                named("topic", &growing)
+            )
+        }),
         (!leftovers.is_empty()).then(|| format!("no longer declared, and kept without --prune: {}", listed(leftovers))),
         (!shared.is_empty()).then(|| format!("no longer declared, and left to another set: {}", listed(shared))),
         (!contested.is_empty()).then(|| format!("another set may change these back: {}", listed(contested))),

@@ -35,16 +35,15 @@ pub fn read(paths: &[PathBuf], secrets: Option<&Path>) -> anyhow::Result<Declara
             }
             let source = Some(file.as_path()).filter(|file| *file != "-");
             let text = files::read_text(source, &mut reader.bytes_left).map_err(|reason| anyhow!(reason))?;
-            let name = source.map_or_else(|| "standard input".into(), |file| file.display().to_string());
+            let name = shown_path(&file);
             reader.directory = file.parent().map(PathBuf::from).unwrap_or_default();
-            // A generator that fails leaves an empty file.
-            reader.declared.empty_paths.extend((is_directory && text.trim().is_empty()).then(|| name.clone()));
             has_documents |= read_file(&mut reader, &name, &text, &mut expanded_left);
             by_file.push((is_directory.then_some(real), std::mem::take(&mut reader.mistakes)));
         }
-        reader.declared.empty_paths.extend((!has_documents).then(|| path.display().to_string()));
+        reader.declared.empty_paths.extend((!has_documents).then(|| shown_path(path)));
     }
     let Reader { mut declared, attachments, .. } = reader;
+    declared.empty_paths.dedup();
     ensure!(file_count > 0, "{} has no file that ends in .yaml, .yml or .json", declared.empty_paths.join(", "));
     by_file.retain(|(found, _)| found.as_ref().is_none_or(|file| !attachments.contains(file)));
     let mistakes = Vec::from_iter(by_file.into_iter().flat_map(|(_, all)| all).chain(declared.mistakes_of_topics()));
@@ -53,14 +52,22 @@ pub fn read(paths: &[PathBuf], secrets: Option<&Path>) -> anyhow::Result<Declara
     Ok(declared)
 }
 
+fn shown_path(path: &Path) -> String {
+    if path == "-" { "standard input".into() } else { path.display().to_string() }
+}
+
 /// Returns whether the file has a document that could declare something.
 fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut usize) -> bool {
     let documents = yaml::parse(name, text, expanded_left).map_err(|mistake| reader.mistakes.push(mistake));
+    // A generator that fails leaves an empty file, or a hollow document.
+    if text.trim().is_empty() || documents.iter().flatten().any(is_hollow) {
+        reader.declared.empty_paths.push(name.into());
+    }
     let mut has_documents = false;
     for document in documents.iter().flatten().filter(|document| !document.is_null()) {
         let done = match document.find("kind") {
             Some(_) => strimzi::read(reader, document),
-            None => own::read(reader, document).map(|()| !is_cut_off(document)),
+            None => own::read(reader, document),
         };
         has_documents |= done.map_err(|mistake| reader.mistakes.push(mistake)).unwrap_or(true);
     }
@@ -68,9 +75,14 @@ fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut us
     has_documents
 }
 
-/// Tells whether a document has keys but no values, as a template leaves it when its loop gives nothing.
-fn is_cut_off(document: &Node) -> bool {
-    document.entries().is_ok_and(|entries| !entries.is_empty() && entries.iter().all(|entry| entry.value.is_null()))
+/// Tells whether a document has sections but no values, as a template leaves it when its loop gives nothing. A list without
+/// items is hollow too, because `kubectl get` prints one for a wrong namespace.
+fn is_hollow(document: &Node) -> bool {
+    if document.find("kind").is_some() {
+        return document.find("items").is_some_and(|items| items.items().is_ok_and(<[Node]>::is_empty));
+    }
+    let sections = Vec::from_iter(own::SECTIONS.iter().filter_map(|key| document.find(key)));
+    !sections.is_empty() && sections.iter().all(|section| section.is_null())
 }
 
 fn refuse(mistakes: &[Mistake]) -> anyhow::Result<()> {

@@ -146,11 +146,20 @@ fn a_mistake_has_its_file_its_line_and_advice() {
 }
 
 #[test]
+fn a_key_that_begins_with_x_holds_anchors() {
+    let declared = declared("x-table: &table {cleanup.policy: compact}\ntopics: [{name: a, configs: *table}]");
+    assert_eq!(values(&declared, &Owner::Topic("a".into())), ["cleanup.policy=compact"]);
+}
+
+#[test]
 fn a_cut_off_file_or_a_broken_link_is_no_reason_to_prune() {
     let empty_paths = ["topics:", "topics: []", "{}"].map(|text| declared(text).empty_paths.len());
     assert_eq!(empty_paths, [1, 0, 0]);
-    let beside_another = of_files(&[("a.yaml", b"{}"), ("b.yaml", b"\n")]).unwrap().empty_paths;
-    assert!(matches!(&beside_another[..], [only] if only.ends_with("b.yaml")));
+    assert_eq!(declared("x-defaults: {}").empty_paths.len(), 1);
+    for text in ["\n", "topics:", "topics: []\n---\nacls:", "{apiVersion: v1, kind: List, items: []}"] {
+        let beside_another = of_files(&[("a.yaml", b"{}"), ("b.yaml", text.as_bytes())]).unwrap().empty_paths;
+        assert!(matches!(&beside_another[..], [only] if only.ends_with("b.yaml")), "{text}");
+    }
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("a.yaml"), "{}").and_then(|()| symlink("gone", root.path().join("team"))).unwrap();
     assert!(
