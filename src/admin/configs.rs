@@ -96,7 +96,7 @@ pub(crate) fn change(parts: &AdminParts, image: &Image, request: &AlterConfigsRe
 }
 
 /// Names the brokers on which the default of this config has no effect.
-fn overriding_brokers(image: &Image, name: &str) -> Option<String> {
+pub(crate) fn overriding_brokers(image: &Image, name: &str) -> Option<String> {
     let overrides = |id: &&BrokerId| image.configs.own(&ConfigResource::Broker(**id))(name).is_some();
     let ids = Vec::from_iter(image.brokers.keys().filter(overrides));
     (!ids.is_empty())

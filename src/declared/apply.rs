@@ -3,6 +3,7 @@
 use crate::calls::{Calls, SetRun};
 use crate::declaration::{Declaration, Owner};
 use crate::error::{Drift, Transient, transient};
+use crate::members;
 use crate::plan::planner::PlanOptions;
 use crate::plan::whole;
 use crate::read::documents;
@@ -21,6 +22,7 @@ use highwater_text::escape::escaped;
 use highwater_text::words::{counted, listed};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 /// The plans that one command carries out. A second one is needed only if somebody else changes the cluster meanwhile.
@@ -166,12 +168,21 @@ impl Apply {
             }
             let outcome = if rounds == 0 { UNCHANGED } else { "the plan is not complete" };
             refuse(&plan, outcome)?;
+            let new_run =
+                || name.map(|name| SetRun { name, run: random::between(2..u64::MAX), expected_run: stored_run });
+            let confirmed = kinds_of_losses(&plan);
+            // The question may stay open for hours, and a newer run may declare the objects again meanwhile.
+            if self.can_ask() && plan.steps.iter().any(|it| !it.pruned.is_empty()) && !confirmed.is_empty() {
+                set = set.or_else(new_run);
+                if let Some(set) = &mut set {
+                    calls.alter_set(set, &[members::of_open_run()], &[], false).await?;
+                }
+            }
             self.confirm(&plan, outcome, format)?;
             if self.dry_run {
                 return Ok(());
             }
             // A topic that was empty at the question may have records by the time of the answer.
-            let confirmed = kinds_of_losses(&plan);
             if !self.yes && !confirmed.is_empty() {
                 let (_, newer) = self.verified_plan(declared, calls).await?;
                 if !kinds_of_losses(&newer).is_subset(&confirmed) {
@@ -181,7 +192,7 @@ impl Apply {
                 }
             }
 
-            let (claimed, released) = (Vec::from_iter(plan.claimed), Vec::from_iter(plan.released));
+            let (mut claimed, released) = (Vec::from_iter(plan.claimed), Vec::from_iter(plan.released));
             // Another set may prune an object just before this one claims it, so a claim needs a new plan too.
             let is_last = plan.steps.is_empty() && claimed.is_empty();
             if is_last && set.is_none() && released.is_empty() {
@@ -193,7 +204,8 @@ impl Apply {
                     .filter(|_| plan.steps.len() == steps_before)
                     .unwrap_or_else(|| transient(CONTESTED)));
             }
-            set = set.or(name.map(|name| SetRun { name, run: random::between(2..u64::MAX), expected_run: stored_run }));
+            set = set.or_else(new_run);
+            claimed.extend((!is_last).then(members::of_open_run));
             if let Some(set) = &mut set {
                 calls.alter_set(set, &claimed, &released, is_last).await?;
             }
@@ -237,6 +249,10 @@ impl Apply {
             state = newer;
         }
         Err(transient(CONTESTED))
+    }
+
+    fn can_ask(&self) -> bool {
+        !self.yes && !self.dry_run && io::stdin().is_terminal()
     }
 
     fn confirm(&self, plan: &Plan, outcome: &str, format: Option<Format>) -> anyhow::Result<()> {

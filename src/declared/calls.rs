@@ -18,6 +18,7 @@ use highwater_proto::admin::schemas_client::SchemasClient;
 use highwater_proto::admin::*;
 use highwater_security::sasl::keys;
 use highwater_security::sasl::mechanism::Mechanism;
+use highwater_text::words::listed;
 use tonic::Code;
 
 const RESPONSE_BYTES_MAX: usize = 16 * MESSAGE_BYTES_MAX;
@@ -90,6 +91,13 @@ impl Calls {
             verified?;
         }
         drop(calls);
+        let superseded = Vec::from_iter(plan.steps.iter().filter(|step| step.is_superseded).map(|step| &step.object));
+        if !superseded.is_empty() {
+            plan.notes.push(format!(
+                "the files lack the latest version of {}; after a revert, remove it with `highwater schema delete --version`",
+                listed(superseded)
+            ));
+        }
         plan.steps.retain(|step| step.action.is_some() || step.refusal.is_some());
         Ok(())
     }
@@ -113,6 +121,7 @@ impl Calls {
         for (step, verdict) in batch.iter_mut().zip(verdicts) {
             step.action.take_if(|_| verdict.is_needless);
             (step.refusal, step.may_pass_later) = (verdict.refusal, verdict.may_pass_later);
+            step.is_superseded = verdict.is_superseded;
             step.losses.extend(verdict.losses.into_iter().map(|loss| loss.description));
         }
         Ok(())

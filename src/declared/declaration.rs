@@ -16,6 +16,9 @@ use std::fmt;
 
 /// The setting of a subject or a context that is no field of its config.
 pub(crate) const MODE: &str = "mode";
+/// The files of older Kafka clusters often have these topic configs.
+const REMOVED_CONFIGS: [&str; 3] =
+    ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];
 
 /// Has no `Debug`, because it holds passwords.
 #[derive(Default)]
@@ -136,6 +139,9 @@ impl Owner {
     /// Returns a value in the form in which the cluster stores it.
     pub(crate) fn normalise(&self, name: &str, value: &str) -> Result<String, String> {
         let normal = match self {
+            Owner::Topic(_) if REMOVED_CONFIGS.contains(&name) => {
+                return Err(format!("Kafka 4 has removed {name}, and Highwater lacks it too; delete this config"));
+            }
             Owner::Topic(_) => topic::normalise(name, value),
             // The bounds of a group's values are configs of the brokers, so only the cluster can check them.
             Owner::Group(_) => definition::find(group::definitions(), name).and_then(|known| known.normalise(value)),

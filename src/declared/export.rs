@@ -37,7 +37,7 @@ pub async fn run(_: Export, access: &ClusterAccess, format: Format) -> anyhow::R
     Ok(out.flush()?)
 }
 
-/// Also returns a note for each kind of object that is left out, because `apply` would refuse it.
+/// Also returns a note for each way in which the document would not reproduce the cluster.
 pub(crate) fn document(state: &ClusterState) -> (Item, Vec<String>) {
     let mut refused = Vec::new();
     let mut configs = |owner: &Owner| {
@@ -95,8 +95,17 @@ pub(crate) fn document(state: &ClusterState) -> (Item, Vec<String>) {
         (!idle.is_empty()).then(|| {
             format!("the export leaves out ACLs without an effect: {}", listed(idle.into_iter().map(sentence::write)))
         }),
+        (!state.file_defaults.is_empty()).then(|| {
+            let values = Vec::from_iter(state.file_defaults.iter().map(|(name, value)| format!("{name}={value}")));
+            format!(
+                "the export leaves out the defaults that topics inherit from the nodes' files: {}",
+                values.join(", ")
+            )
+        }),
+        state.note_on_schedules(|_| true),
     ];
-    (Item::Map(cluster.into_iter().chain(lists).collect()), notes.into_iter().flatten().collect())
+    let notes = notes.into_iter().flatten().chain(state.overridden_configs.values().cloned());
+    (Item::Map(cluster.into_iter().chain(lists).collect()), notes.collect())
 }
 
 fn of_scope(state: &ClusterState, scope: &str) -> Item {

@@ -9,6 +9,11 @@ use highwater_admin_api::access::acl_message;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::sets::Member;
 
+/// A set has this member while a run asks or makes changes. Any later run removes it, and so stops the earlier one.
+pub(crate) fn of_open_run() -> Member {
+    hash(&["open run"])
+}
+
 pub(crate) fn of_acl(acl: &Acl) -> Member {
     let acl = acl_message::encode(acl);
     let (permission, pattern) =

@@ -2,10 +2,12 @@
 
 use crate::declaration::{MODE, Owner};
 use highwater_admin_api::access::acl_message;
+use highwater_config::schedule::target_in;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::sets::{Member, unpack};
 use highwater_proto::admin::{DescribeDeclaredResponse, SchemaScope, SchemaVersion, ScramKeys};
 use highwater_registry::settings::Config;
+use highwater_text::words::named;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -24,6 +26,10 @@ pub(crate) struct ClusterState {
     pub enforces_acls: bool,
     pub allows_without_acl: bool,
     pub awaits_restore: bool,
+    /// For each config that single brokers have set for themselves, a sentence that names them.
+    pub overridden_configs: BTreeMap<String, String>,
+    /// The defaults that topics inherit from a node's file.
+    pub file_defaults: BTreeMap<String, String>,
 }
 
 #[derive(PartialEq)]
@@ -59,6 +65,8 @@ impl ClusterState {
             enforces_acls: described.enforces_acls,
             allows_without_acl: described.allows_without_acl,
             awaits_restore: described.awaits_restore,
+            overridden_configs: described.overridden_configs.into_iter().collect(),
+            file_defaults: described.file_defaults.into_iter().collect(),
             ..ClusterState::default()
         };
         state.add_values(Owner::Cluster, described.cluster_configs);
@@ -91,6 +99,21 @@ impl ClusterState {
             .into_iter()
             .for_each(|version| state.subjects.entry(version.subject.clone()).or_default().push(version));
         Ok(state)
+    }
+
+    /// Returns a note on the selected schedule topics that could not be created again as they are.
+    pub(crate) fn note_on_schedules(&self, is_selected: impl Fn(&str) -> bool) -> Option<String> {
+        let unmatched = self.topics.iter().filter(|(name, topic)| {
+            let target = target_in(|config| self.settings.get(&Owner::Topic(name.to_string()))?.get(config));
+            target.is_some_and(|it| self.topics.get(it).is_none_or(|target| target.partitions != topic.partitions))
+        });
+        let names = Vec::from_iter(unmatched.map(|(name, _)| name).filter(|name| is_selected(name)));
+        (!names.is_empty()).then(|| {
+            format!(
+                "the schedule of {} has no target with as many partitions, so an empty cluster would refuse it",
+                named("topic", &names)
+            )
+        })
     }
 
     /// A value from a node's file or an older release may not be in canonical form.

@@ -35,6 +35,8 @@ pub(crate) struct Step {
     pub losses: Vec<String>,
     pub refusal: Option<String>,
     pub may_pass_later: bool,
+    /// The step has the last declared version of a subject, and the cluster has a later one.
+    pub is_superseded: bool,
 }
 
 pub(crate) enum Action {
@@ -96,6 +98,7 @@ impl Step {
             losses: Vec::new(),
             refusal: None,
             may_pass_later: false,
+            is_superseded: false,
         }
     }
 

@@ -17,12 +17,7 @@ pub enum Step {
 
 /// Returns the step for a version, and the view after it. A version has an id only if it comes from an export.
 pub fn step(view: &View, entry: &Entry, now_ms: i64) -> Outcome<(Step, View)> {
-    let (subject, version) = entry.place();
-    let request = Request {
-        subject: qualified("", &subject),
-        entry: Entry { content: entry.content.clone(), ..Entry::default() },
-        normalizes: false,
-    };
+    let (request, (_, version)) = (request_for(entry), entry.place());
     if let Some(id) = entry.id.filter(|_| version > 0) {
         let is_live = entry.deleted != Some(true);
         let is_elsewhere = || register::lookup(view, &request, Shown::Live).is_ok_and(|found| found.id == id);
@@ -42,6 +37,21 @@ pub fn step(view: &View, entry: &Entry, now_ms: i64) -> Outcome<(Step, View)> {
     match register::plan(view, &request, now_ms)? {
         Registration::Known(_) => Ok((Step::Nothing, view.clone())),
         Registration::New { change, .. } => Ok((Step::Register(Box::new(request)), view.after(&change)?)),
+    }
+}
+
+/// Tells whether the subject has this schema, and a later version too.
+pub fn is_superseded(view: &View, entry: &Entry) -> bool {
+    let request = request_for(entry);
+    let latest = view.versions(&request.subject, Shown::Live).next_back();
+    register::lookup(view, &request, Shown::Live).ok().zip(latest).is_some_and(|(own, latest)| own.id != latest.id)
+}
+
+fn request_for(entry: &Entry) -> Request {
+    Request {
+        subject: qualified("", &entry.place().0),
+        entry: Entry { content: entry.content.clone(), ..Entry::default() },
+        normalizes: false,
     }
 }
 

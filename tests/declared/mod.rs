@@ -1,5 +1,6 @@
 //! `highwater apply` and `export` on real nodes.
 
+mod consequences;
 mod objects;
 mod pruning;
 mod scale;

@@ -41,7 +41,7 @@ acls: [a may not read topic gone]";
 }
 
 #[test]
-fn consent_does_not_cover_records_that_arrive_during_the_question() {
+fn consent_covers_neither_the_records_nor_the_run_that_arrive_during_the_question() {
     let site = Site::start(1, "");
     site.apply(TWO, "--name s", 0, &[]);
     site.write("a.yaml", ONE);
@@ -54,6 +54,9 @@ fn consent_does_not_cover_records_that_arrive_during_the_question() {
     };
     let produce = "seq 10 | highwater produce b";
     site.exits(&consent_after(produce), 4, &["has no records now", "the losses have changed"]);
+    site.write("newer.yaml", TWO);
+    let newer_run = "highwater apply -f newer.yaml --name s";
+    site.exits(&consent_after(newer_run), 4, &["nothing to change", "another `highwater apply`"]);
     assert_eq!(site.topics(), "a b");
     site.exits(&consent_after(produce), 0, &["as many as 10 records", "1 deleted"]);
     assert_eq!(site.topics(), "a");

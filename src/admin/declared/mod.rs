@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! service ─┬→ state: all objects of one image
-//!          ├→ verify ─→ the controller's validation; losses; a registry that only this call sees
+//!          ├→ verify ─→ the controller's validation; losses and risks; a registry that only this call sees
 //!          └→ apply ─→ one intent for a batch of topics, configs, ACLs or quotas; the other services for the rest
 //! ```
 
 mod apply;
 mod requests;
+mod risks;
 pub(crate) mod service;
 mod state;
 mod verify;

@@ -1,16 +1,18 @@
 //! Describes all objects that a file can declare, but the schemas.
 
-use crate::quotas;
+use crate::{configs, quotas};
 use highwater_admin_api::access::acl_message;
 use highwater_admin_api::role::{CallerRole, Role};
 use highwater_admin_context::errors;
 use highwater_admin_context::parts::AdminParts;
 use highwater_config::acl::ALLOW_EVERYONE;
 use highwater_config::broker::may_be_secret;
+use highwater_config::topic;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
+use highwater_metadata::image::config_layers::{ConfigLayer, ConfigLayers};
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::sets::pack;
@@ -25,9 +27,14 @@ pub(super) async fn describe(parts: &AdminParts, role: CallerRole) -> Result<Des
     if image.tiers.bucket.is_restoring() {
         return Err(Status::unavailable("the cluster is being restored; retry once that is complete"));
     }
-    let described = threads::spawn_blocking(move || of_image(&image, role.0 >= Some(Role::Admin)));
     let file = &parts.config.kafka;
+    let layers = ConfigLayers::new(&image.configs, file, parts.me());
+    let inherited = topic::definitions().iter().filter_map(|config| layers.of_resource(config, None).next());
+    let file_defaults =
+        inherited.filter(|it| it.layer == ConfigLayer::File).map(|it| (it.name.into(), it.value.into())).collect();
+    let described = threads::spawn_blocking(move || of_image(&image, role.0 >= Some(Role::Admin)));
     Ok(DescribeDeclaredResponse {
+        file_defaults,
         enforces_acls: file.has_acls(),
         allows_without_acl: file.get(ALLOW_EVERYONE),
         ..described.await.map_err(|_| errors::stopping())?
@@ -52,12 +59,16 @@ fn of_image(image: &Image, shows_salts: bool) -> DescribeDeclaredResponse {
         });
         DeclaredUser { name: name.clone(), salts: salts.collect() }
     });
+    let of_brokers = image.brokers.keys().flat_map(|broker| image.configs.of(&ConfigResource::Broker(*broker)));
+    let overridden =
+        of_brokers.filter_map(|(name, _)| Some((name.clone(), configs::overriding_brokers(image, &name)?)));
     let sets = image.sets.0.iter();
     let sets = sets.map(|(name, set)| DeclaredSet { name: name.clone(), run: set.run, members: pack(&set.members) });
     DescribeDeclaredResponse {
         topics: topics.map(|topic| of_topic(image, topic)).collect(),
         groups: groups.collect(),
         cluster_configs: defaults.filter(|(name, _)| !may_be_secret(name)).collect(),
+        overridden_configs: overridden.collect(),
         acls: AclFilter::default().select(&image.access).iter().map(acl_message::encode).collect(),
         quotas: quotas::all(image),
         users: users.collect(),

@@ -1,16 +1,15 @@
 //! Tells what declared changes would do.
 
 use super::requests::{self, Batch};
+use super::risks;
 use crate::losses::finder::Finder;
 use crate::schemas::service::plan_settings;
 use futures::future::join_all;
 use highwater_admin_api::role::CallerRole;
 use highwater_admin_context::errors;
-use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{Intent, IntentError};
-use highwater_metadata::losses::LossyChange;
-use highwater_platform::clock;
+use highwater_platform::{clock, threads};
 use highwater_proto::admin::declared_change::Kind;
 use highwater_proto::admin::*;
 use highwater_registry::declared::{self, Step};
@@ -20,7 +19,7 @@ use highwater_registry::view::View;
 use highwater_registry::{deletion, messages};
 use highwater_security::sasl::keys::are_equal;
 use highwater_security::sasl::mechanism::Mechanism;
-use highwater_text::words::named;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::Status;
 
@@ -44,7 +43,7 @@ pub(super) async fn verify(
     }
     let (image, mut batch) = (parts.image(), Batch::default());
     let mut verdicts = Vec::from_iter(kinds.iter().map(|kind| match batch.add(parts, &image, role, kind) {
-        Ok(()) => ChangeVerdict { is_needless: has_password(&image, kind), ..ChangeVerdict::default() },
+        Ok(()) => of_password(&image, kind).unwrap_or_default(),
         Err(status) => refused(status.message()),
     }));
     // The batch has one item for each of these.
@@ -64,11 +63,17 @@ pub(super) async fn verify(
     let per_search = if batch.pruned.is_empty() { lossy.len().div_ceil(SEARCHES_MAX) } else { lossy.len() };
     let searches = lossy.chunks(per_search.max(1)).map(|changes| finder.search(changes, DRY_RUN_WAIT, false));
     let found = join_all(Vec::from_iter(searches)).await.into_iter().flatten();
-    for ((verdict, change), losses) in open.iter_mut().zip(&lossy).zip(found) {
-        let later =
-            later_loss(finder, &image, change).filter(|later| losses.iter().all(|loss| loss.kind != later.kind));
-        verdict.losses = later.into_iter().chain(losses).collect();
-    }
+    threads::blocking(|| {
+        for ((verdict, change), losses) in open.iter_mut().zip(&lossy).zip(found) {
+            verdict.losses = risks::of_change(&image, &parts.config.kafka, change);
+            verdict.losses.retain(|later| losses.iter().all(|loss| loss.kind != later.kind));
+            verdict.losses.extend(losses);
+        }
+        for (verdict, change) in open.iter_mut().zip(&batch.configs).filter(|(verdict, _)| verdict.refusal.is_none()) {
+            verdict.refusal = risks::stopped_writes(&image, change);
+            verdict.may_pass_later = verdict.refusal.is_some();
+        }
+    });
     Ok(verdicts)
 }
 
@@ -76,33 +81,19 @@ fn refused(reason: &str) -> ChangeVerdict {
     ChangeVerdict { refusal: Some(reason.to_string()), ..ChangeVerdict::default() }
 }
 
-/// Describes a change that deletes no record now. Its need for consent must not depend on the moment of the plan.
-fn later_loss(finder: &Finder, image: &Image, change: &LossyChange) -> Option<Loss> {
-    let (kind, description) = match change {
-        LossyChange::Configs(change) => {
-            let stricter = image.stricter_retentions(&finder.parts.config.kafka, change);
-            let names = Vec::from_iter(stricter.iter().map(|(topic, _)| &topic.name));
-            let compacted = image.earlier_compactions(&finder.parts.config.kafka, change, |name| !is_internal(name));
-            let sentences = [
-                (!names.is_empty())
-                    .then(|| format!("{} will keep fewer records; none of them is due yet", named("topic", &names))),
-                (!compacted.is_empty()).then(|| {
-                    format!("compaction will delete old values or tombstones of {} earlier", named("topic", &compacted))
-                }),
-            ];
-            (LossKind::Retention, sentences.into_iter().flatten().reduce(|one, other| format!("{one}; {other}"))?)
+/// Only admins get this far.
+fn of_password(image: &Image, kind: &Kind) -> Option<ChangeVerdict> {
+    let Kind::SetPassword(request) = kind else { return None };
+    Some(match has_password(image, request) {
+        true => ChangeVerdict { is_needless: true, ..ChangeVerdict::default() },
+        false => {
+            ChangeVerdict { losses: Vec::from_iter(risks::of_password(image, &request.name)), ..Default::default() }
         }
-        LossyChange::Delete(id) => {
-            (LossKind::Records, format!("this deletes topic {}, which has no records now", image.topic(*id)?.name))
-        }
-        LossyChange::Purge(..) => return None,
-    };
-    Some(Loss { kind: kind.into(), records: Some(0), description })
+    })
 }
 
-/// Tells whether a user has a key for SCRAM-SHA-512, and each of its keys is among the given ones. Only admins get this far.
-fn has_password(image: &Image, kind: &Kind) -> bool {
-    let Kind::SetPassword(request) = kind else { return false };
+/// Tells whether a user has a key for SCRAM-SHA-512, and each of its keys is among the given ones.
+fn has_password(image: &Image, request: &CreateUserRequest) -> bool {
     image.access.users.get(&request.name).is_some_and(|stored| {
         stored.iter().any(|(mechanism, _)| Mechanism::Scram(*mechanism).name() == "SCRAM-SHA-512")
             && stored.iter().all(|(mechanism, credential)| {
@@ -123,7 +114,16 @@ fn of_schemas(view: &View, kinds: &[Kind]) -> Vec<ChangeVerdict> {
         }
         Err(error) => refused(&error.message),
     };
-    kinds.iter().map(verdict).collect()
+    let mut verdicts = Vec::from_iter(kinds.iter().map(verdict));
+    let last_of_subjects = BTreeMap::from_iter(kinds.iter().enumerate().filter_map(|(at, kind)| match kind {
+        Kind::AddSchema(version) => Some((&version.subject, (at, version))),
+        _ => None,
+    }));
+    for (at, version) in last_of_subjects.into_values() {
+        let is_superseded = || messages::to_entry(version.clone()).is_ok_and(|it| declared::is_superseded(&view, &it));
+        verdicts[at].is_superseded = verdicts[at].is_needless && is_superseded();
+    }
+    verdicts
 }
 
 /// Returns `None` if the change is needless.

@@ -43,7 +43,8 @@ pub(super) fn plan(planner: &mut Planner<'_>) {
         for subject in now {
             let kind = Kind::DeleteSubject(DeleteSubjectRequest { subject: subject.clone(), ..Default::default() });
             let step = Step::new(Phase::DeleteSubjects, Verb::Delete, scope(subject), None, Some(kind));
-            planner.plan.steps.push(Step { pruned: vec![members::of_subject(subject)], ..step });
+            let losses = vec!["producers that need this subject can no longer write".into()];
+            planner.plan.steps.push(Step { pruned: vec![members::of_subject(subject)], losses, ..step });
         }
         waiting = later;
     }

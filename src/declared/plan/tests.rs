@@ -185,7 +185,7 @@ fn a_subject_is_pruned_before_those_to_which_it_refers() {
 - {subject: b, format: json, text: '{}', references: [{name: a, subject: a}]}
 - {subject: c, format: json, text: '{}'}",
     );
-    assert_eq!(plan("schemas: [{subject: c}]", &state, PRUNE), ["delete subject b", "delete subject a"]);
+    assert_eq!(plan("schemas: [{subject: c}]", &state, PRUNE), ["delete subject b!", "delete subject a!"]);
 }
 
 /// Clusters store these hashes. After a change of one, a set would forget its objects.

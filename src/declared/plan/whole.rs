@@ -2,7 +2,7 @@
 
 use super::planner::{PlanOptions, Planner};
 use super::{access, subjects, topics, values};
-use crate::declaration::Declaration;
+use crate::declaration::{Declaration, Owner};
 use crate::state::ClusterState;
 use crate::step::{Phase, Plan, Step};
 use highwater_text::words::{listed, named};
@@ -44,7 +44,10 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
         (state.awaits_restore && has(Phase::CreateTopics)).then(|| {
             "the bucket holds another cluster, and `highwater cluster restore` refuses topics that exist here".into()
         }),
+        state.note_on_schedules(|name| declared.topics.contains_key(name) && !growing.contains(&name)),
     ];
     plan.notes.extend(notes.into_iter().flatten());
+    let defaults = declared.settings.get(&Owner::Cluster).into_iter().flat_map(|settings| settings.values.keys());
+    plan.notes.extend(defaults.filter_map(|name| state.overridden_configs.get(name)).cloned());
     plan
 }

@@ -59,8 +59,8 @@ fn shown_path(path: &Path) -> String {
 /// Returns whether the file has a document that could declare something.
 fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut usize) -> bool {
     let documents = yaml::parse(name, text, expanded_left).map_err(|mistake| reader.mistakes.push(mistake));
-    // A generator that fails leaves an empty file, or a hollow document.
-    if text.trim().is_empty() || documents.iter().flatten().any(is_hollow) {
+    // A generator that fails leaves a file without documents, or a hollow document.
+    if documents.iter().flatten().all(Node::is_null) || documents.iter().flatten().any(is_hollow) {
         reader.declared.empty_paths.push(name.into());
     }
     let mut has_documents = false;

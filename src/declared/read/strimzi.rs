@@ -186,7 +186,8 @@ fn acl_rule(reader: &mut Reader, rule: &Node, user: &str) -> Result<(), Mistake>
     let resource = rule.require("resource")?;
     let resource_type = choice(resource.require("type")?, "resource type", &RESOURCES)?;
     let is_cluster = resource_type == ResourceType::Cluster;
-    uses(reader, Some(rule), PATH, &["resource", "operation", "operations", "host", "type"])?;
+    // Any other field may have been meant to deny, as Kafka's `permissionType` does.
+    rule.allow(&["resource", "operation", "operations", "host", "type"])?;
     let used: &[&str] = if is_cluster { &["type"] } else { &["type", "name", "patternType"] };
     uses(reader, Some(resource), &format!("{PATH}.resource"), used)?;
     let pattern_types = [("literal", PatternType::Literal), ("prefix", PatternType::Prefixed)];
@@ -198,8 +199,8 @@ fn acl_rule(reader: &mut Reader, rule: &Node, user: &str) -> Result<(), Mistake>
         name: if is_cluster { CLUSTER_NAME } else { resource.name("name")? }.into(),
     };
     let permissions = [("allow", Permission::Allow), ("deny", Permission::Deny)];
-    let permission = rule.get("type").map_or(Ok(Permission::Allow), |it| choice(it, "type", &permissions))?;
-    let host = rule.optional_text("host")?.unwrap_or("*");
+    let permission = rule.find("type").map_or(Ok(Permission::Allow), |it| choice(it, "type", &permissions))?;
+    let host = rule.find("host").map_or(Ok("*"), Node::text)?;
     let operations = match (rule.get("operation"), rule.get("operations")) {
         (Some(one), None) => std::slice::from_ref(one),
         (None, Some(list)) => list.items()?,

@@ -31,6 +31,14 @@ fn mistake(text: &str) -> String {
     of_files(&[("a.yaml", text.as_bytes())]).err().unwrap_or_else(|| panic!("this is accepted:\n{text:.500}"))
 }
 
+/// Returns a KafkaUser whose only ACL has these further fields.
+fn denial(fields: &str) -> String {
+    format!(
+        "{{apiVersion: kafka.strimzi.io/v1, kind: KafkaUser, metadata: {{name: a}}, spec: {{authorization: \
+            {{type: simple, acls: [{{resource: {{type: cluster}}, operation: Alter, {fields}}}]}}}}}}"
+    )
+}
+
 fn topics(declared: &Declaration) -> Vec<&str> {
     declared.topics.keys().map(String::as_str).collect()
 }
@@ -134,11 +142,11 @@ fn a_mistake_has_its_file_its_line_and_advice() {
             "{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: a}, spec: {configs: {}}}",
             "a.yaml:1: unknown key 'configs'; did you mean 'config'?",
         ),
-        (
-            "{apiVersion: kafka.strimzi.io/v1, kind: KafkaUser, metadata: {name: a}, spec: {authorization: \
-                {type: simple, acls: [{resource: {type: cluster}, operation: Alter, Type: deny}]}}}",
-            "a.yaml:1: unknown key 'Type'; did you mean 'type'?",
-        ),
+        (&denial("Type: deny"), "a.yaml:1: unknown key 'Type'; did you mean 'type'?"),
+        (&denial("permissionType: Deny"), "a.yaml:1: unknown key 'permissionType'"),
+        (&denial("type: "), "expected a single value"),
+        (&denial("type: deny, host: "), "expected a single value"),
+        ("topics: [{name: a, configs: {message.format.version: 2.8}}]", "Kafka 4 has removed"),
         ("topics:\n- name: a b\n- name: c d", "2 mistakes"),
     ] {
         assert!(mistake(text).contains(wanted), "{text}\ngives: {}", mistake(text));
@@ -156,7 +164,15 @@ fn a_cut_off_file_or_a_broken_link_is_no_reason_to_prune() {
     let empty_paths = ["topics:", "topics: []", "{}"].map(|text| declared(text).empty_paths.len());
     assert_eq!(empty_paths, [1, 0, 0]);
     assert_eq!(declared("x-defaults: {}").empty_paths.len(), 1);
-    for text in ["\n", "topics:", "topics: []\n---\nacls:", "{apiVersion: v1, kind: List, items: []}"] {
+    for text in [
+        "\n",
+        "null",
+        "---",
+        "# Source: acls.yaml",
+        "topics:",
+        "topics: []\n---\nacls:",
+        "{apiVersion: v1, kind: List, items: []}",
+    ] {
         let beside_another = of_files(&[("a.yaml", b"{}"), ("b.yaml", text.as_bytes())]).unwrap().empty_paths;
         assert!(matches!(&beside_another[..], [only] if only.ends_with("b.yaml")), "{text}");
     }

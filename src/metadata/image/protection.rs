@@ -44,41 +44,29 @@ impl Image {
 
     /// Refuses to let compaction delete the values or tombstones of a protected topic earlier.
     pub fn check_protected_compaction(&self, file: &BrokerConfigs, change: &ConfigChange) -> Result<(), MetadataError> {
-        let earlier = self.earlier_compactions(file, change, |name| self.is_protected(name));
-        earlier
-            .first()
-            .map_or(Ok(()), |name| self.require_unprotected(name, "compaction cannot delete its records earlier"))
-    }
-
-    /// Returns the selected topics in which the change lets compaction delete values or tombstones earlier.
-    pub fn earlier_compactions<'a>(
-        &'a self,
-        file: &BrokerConfigs,
-        change: &'a ConfigChange,
-        is_selected: impl Fn(&str) -> bool,
-    ) -> Vec<&'a String> {
         let is_lag =
             |name: &String| [MIN_COMPACTION_LAG, DELETE_RETENTION_MS].iter().any(|it| name.ends_with(it.name()));
-        let mut names = match &change.resource {
-            _ if !change.set.keys().any(is_lag) => return Vec::new(),
+        let names = match &change.resource {
+            _ if !change.set.keys().any(is_lag) => return Ok(()),
             ConfigResource::Topic(name) => vec![name],
             _ => self.topic_ids.keys().collect(),
         };
         let mut changed = self.configs.clone();
         changed.change(&change.resource, change.set.iter().map(|(name, value)| (name, value.as_ref())));
-        names.retain(|name| is_selected(name));
-        names.retain(|name| {
+        for name in names.into_iter().filter(|name| self.is_protected(name)) {
             // A link tells by the source's `delete.retention.ms` whether it may have missed tombstones.
-            let is_mirror = self.topic_ids.get(*name).is_some_and(|id| self.mirrors.is_read_only(*id));
-            self.brokers.keys().any(|broker| {
+            let is_mirror = self.topic_ids.get(name).is_some_and(|id| self.mirrors.is_read_only(*id));
+            for broker in self.brokers.keys() {
                 let [old, new] =
                     [&self.configs, &changed].map(|it| ConfigLayers::new(it, file, *broker).topic_config(name));
                 let is_earlier = new.min_compaction_lag_ms < old.min_compaction_lag_ms
                     || (new.delete_retention_ms < old.delete_retention_ms && !is_mirror);
-                new.compact && is_earlier
-            })
-        });
-        names
+                if new.compact && is_earlier {
+                    return self.require_unprotected(name, "compaction cannot delete its records earlier");
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the configs of a topic's replicas on `broker`. A protected topic keeps each record that any broker's
