@@ -20,7 +20,7 @@ pub fn step(view: &View, entry: &Entry, now_ms: i64) -> Outcome<(Step, View)> {
     let (request, (_, version)) = (request_for(entry), entry.place());
     if let Some(id) = entry.id.filter(|_| version > 0) {
         let is_live = entry.deleted != Some(true);
-        let is_elsewhere = || register::lookup(view, &request, Shown::Live).is_ok_and(|found| found.id == id);
+        let has_it = || register::lookup(view, &request, Shown::Live).is_ok_and(|found| found.id == id);
         match view.at(&request.subject, version) {
             Some(here) if here.id != id => {
                 return Err(conflict(format!("version {version} has the id {} here", here.id)));
@@ -28,7 +28,8 @@ pub fn step(view: &View, entry: &Entry, now_ms: i64) -> Outcome<(Step, View)> {
             // An import revives nothing, so a version that was deleted here is registered again.
             Some(here) if here.is_deleted && is_live => {}
             Some(_) if !is_live => return Ok((Step::Nothing, view.clone())),
-            None if is_live && is_elsewhere() => return Ok((Step::Nothing, view.clone())),
+            // An import would be refused while a link copies the schemas.
+            _ if is_live && has_it() => return Ok((Step::Nothing, view.clone())),
             _ => return import(view, entry),
         }
     }

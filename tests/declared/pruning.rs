@@ -79,9 +79,13 @@ fn a_set_survives_a_restore_and_respects_its_hold() {
 #[test]
 fn a_mirror_is_neither_exported_nor_changed() {
     let (source, site) = (Site::start(1, ""), Site::start(1, ""));
-    source.apply(ONE, "", 0, &[]);
-    site.shell.ok(&format!("highwater mirror create old --source {} --topics a", source.cluster.bootstrap()));
-    site.shell.soon("highwater topic describe a");
+    source.apply(&format!("{ONE}\nschemas: [{{subject: s, format: avro, text: '\"int\"'}}]"), "", 0, &[]);
+    let (bootstrap, registry) = (source.cluster.bootstrap(), source.cluster.port + 4);
+    site.shell.ok(&format!(
+        "highwater mirror create old --source {bootstrap} --topics a --schemas http://127.0.0.1:{registry}"
+    ));
+    site.shell.soon("highwater topic describe a; highwater export | grep 'subject: s'");
+    site.exits("highwater export | highwater apply -f -", 0, &["nothing to change"]);
     assert!(!site.exits("highwater export", 0, &["a link writes topic a"]).contains("partitions"));
     site.apply("topics: [{name: a, partitions: 2}]", "--yes", 1, &["is a mirror"]);
     site.apply(ONE, "--name s", 0, &["nothing to change"]);

@@ -1,8 +1,8 @@
 //! Describes the changes that lose nothing now, but may later. The need for consent must not depend on the moment of the plan.
 
 use highwater_config::broker::BrokerConfigs;
-use highwater_config::share::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, OFFSET_RESET};
-use highwater_config::storage::{CLEANER_ENABLE, CLEANER_THREADS};
+use highwater_config::share::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset};
+use highwater_config::storage::{CLEANER_BACKOFF, CLEANER_ENABLE, CLEANER_RATE, CLEANER_THREADS};
 use highwater_config::topic::UNCLEAN_LEADER_ELECTION;
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
@@ -96,16 +96,19 @@ impl<'a> Comparison<'a> {
     /// Also counts the configs that only decide when the cleaner runs, because people hold compaction off with them.
     fn compacts_earlier(&self, file: &BrokerConfigs, topic: &str) -> bool {
         self.old.brokers.keys().any(|broker| {
-            let [(old, did_run), (new, runs)] = [self.old, &self.new].map(|image| {
-                let layers = ConfigLayers::new(&image.configs, file, *broker);
-                (layers.topic_config(topic), layers.get(CLEANER_ENABLE) && layers.get(CLEANER_THREADS) > 0)
-            });
+            let layers = [self.old, &self.new].map(|image| ConfigLayers::new(&image.configs, file, *broker));
+            let [old, new] = layers.each_ref().map(|layers| layers.topic_config(topic));
+            let [did_run, runs] = layers.each_ref().map(|it| it.get(CLEANER_ENABLE) && it.get(CLEANER_THREADS) > 0);
             let is_earlier = (runs && !did_run)
+                || layers[1].get(CLEANER_RATE) > layers[0].get(CLEANER_RATE)
+                || layers[1].get(CLEANER_BACKOFF) < layers[0].get(CLEANER_BACKOFF)
                 || new.min_compaction_lag_ms < old.min_compaction_lag_ms
                 || new.max_compaction_lag_ms < old.max_compaction_lag_ms
                 || new.delete_retention_ms < old.delete_retention_ms
                 || new.min_cleanable_dirty_ratio < old.min_cleanable_dirty_ratio
                 || new.segment_ms < old.segment_ms
+                || new.segment_jitter_ms > old.segment_jitter_ms
+                || new.segment_index_bytes < old.segment_index_bytes
                 || new.segment_bytes < old.segment_bytes;
             new.compact && is_earlier
         })
@@ -114,8 +117,12 @@ impl<'a> Comparison<'a> {
     fn of_group(&self, group: &str) -> Vec<Loss> {
         let [old, new] = [self.old, &self.new].map(|image| image.configs.own_of_group(group));
         let ends = |name: &str, is_on: fn(&str) -> bool| old(name).is_some_and(is_on) && !new(name).is_some_and(is_on);
-        let reset = OFFSET_RESET.name();
-        let skips = ends(reset, |value| value == "earliest") || ends(reset, |value| value != "latest");
+        let [old_reach_ms, new_reach_ms] = [old, new].map(|own| match OFFSET_RESET.stored_or_default(own) {
+            OffsetReset::Earliest => i64::MAX,
+            OffsetReset::ByDuration { ms } => ms,
+            OffsetReset::Latest => 0,
+        });
+        let skips = new_reach_ms < old_reach_ms;
         let losses = [
             skips.then_some((
                 LossKind::Jobs,

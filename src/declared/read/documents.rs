@@ -67,7 +67,7 @@ fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut us
     for document in documents.iter().flatten().filter(|document| !document.is_null()) {
         let done = match document.find("kind") {
             Some(_) => strimzi::read(reader, document),
-            None => own::read(reader, document),
+            None => own::read(reader, document).map(|()| true),
         };
         has_documents |= done.map_err(|mistake| reader.mistakes.push(mistake)).unwrap_or(true);
     }
@@ -75,14 +75,14 @@ fn read_file(reader: &mut Reader, name: &str, text: &str, expanded_left: &mut us
     has_documents
 }
 
-/// Tells whether a document has sections but no values, as a template leaves it when its loop gives nothing. A list without
+/// Tells whether a document has keys but no values, as a template leaves it when its loop gives nothing. A list without
 /// items is hollow too, because `kubectl get` prints one for a wrong namespace.
 fn is_hollow(document: &Node) -> bool {
     if document.find("kind").is_some() {
         return document.find("items").is_some_and(|items| items.items().is_ok_and(<[Node]>::is_empty));
     }
-    let sections = Vec::from_iter(own::SECTIONS.iter().filter_map(|key| document.find(key)));
-    !sections.is_empty() && sections.iter().all(|section| section.is_null())
+    let entries = document.entries().unwrap_or_default();
+    !entries.is_empty() && entries.iter().all(|entry| entry.value.is_null() || own::holds_anchors(&entry.key))
 }
 
 fn refuse(mistakes: &[Mistake]) -> anyhow::Result<()> {

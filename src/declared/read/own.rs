@@ -10,7 +10,7 @@ use highwater_cli::options;
 use highwater_quota::entity;
 use highwater_text::quoting;
 
-pub(super) const SECTIONS: [&str; 7] = ["topics", "groups", "cluster", "acls", "quotas", "users", "schemas"];
+const SECTIONS: [&str; 7] = ["topics", "groups", "cluster", "acls", "quotas", "users", "schemas"];
 const RATES: [&str; 5] = [
     "producer_byte_rate",
     "consumer_byte_rate",
@@ -25,23 +25,24 @@ pub(crate) const ENTITY_KEYS: [(&str, &str, &str); 3] = [
     ("ip", "defaultIp", entity::IP),
 ];
 
-/// Returns false for a document that only holds anchors. As in compose files, their keys begin with `x-`.
-pub(super) fn read(reader: &mut Reader, document: &Node) -> Result<bool, Mistake> {
-    let keys = document.entries()?.iter().map(|entry| entry.key.as_str());
-    let (of_anchors, others): (Vec<_>, Vec<_>) = keys.partition(|key| key.starts_with("x-"));
-    document.allow(&[&SECTIONS[..], &of_anchors].concat())?;
+pub(super) fn read(reader: &mut Reader, document: &Node) -> Result<(), Mistake> {
+    let of_anchors = document.entries()?.iter().map(|entry| entry.key.as_str()).filter(|key| holds_anchors(key));
+    document.allow(&Vec::from_iter(SECTIONS.into_iter().chain(of_anchors)))?;
     reader.each(document.get("topics"), topic);
     reader.each(document.get("groups"), group);
     reader.each(document.get("acls"), acl);
     reader.each(document.get("quotas"), quota);
     reader.each(document.get("users"), user);
     reader.each(document.get("schemas"), schemas::read);
-    if let Some(cluster) = document.get("cluster") {
-        cluster.allow(&["configs"])?;
-        reader.declared.add_owner(&Owner::Cluster, &cluster.place)?;
-        reader.configs(&Owner::Cluster, cluster.get("configs"))?;
-    }
-    Ok(of_anchors.is_empty() || !others.is_empty())
+    let Some(cluster) = document.get("cluster") else { return Ok(()) };
+    cluster.allow(&["configs"])?;
+    reader.declared.add_owner(&Owner::Cluster, &cluster.place)?;
+    reader.configs(&Owner::Cluster, cluster.get("configs"))
+}
+
+/// As in compose files, such a key at the top means nothing itself.
+pub(super) fn holds_anchors(key: &str) -> bool {
+    key.starts_with("x-")
 }
 
 fn topic(reader: &mut Reader, node: &Node) -> Result<(), Mistake> {

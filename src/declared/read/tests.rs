@@ -163,12 +163,12 @@ fn a_key_that_begins_with_x_holds_anchors() {
 fn a_cut_off_file_or_a_broken_link_is_no_reason_to_prune() {
     let empty_paths = ["topics:", "topics: []", "{}"].map(|text| declared(text).empty_paths.len());
     assert_eq!(empty_paths, [1, 0, 0]);
-    assert_eq!(declared("x-defaults: {}").empty_paths.len(), 1);
     for text in [
         "\n",
         "null",
         "---",
         "# Source: acls.yaml",
+        "x-a: 1",
         "topics:",
         "topics: []\n---\nacls:",
         "{apiVersion: v1, kind: List, items: []}",
