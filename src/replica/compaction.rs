@@ -38,10 +38,12 @@ const MAP_BYTES_MIN: usize = 1 << 20;
 const BUFFER_BYTES: usize = 3 << 20;
 /// The longest sleep of a throttled pass, so that it soon sees that the node stops.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
+const SETTINGS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate is checked after so many bytes.
 const PACE_BYTES: u64 = 256 << 10;
 
 /// The brokers' configs that steer compaction. They may change at any time.
+#[derive(PartialEq)]
 pub(super) struct Settings {
     pub is_enabled: bool,
     pub threads: usize,
@@ -165,7 +167,6 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
             }
         }
         registry.node.gauges.set_compaction_due(waiting.len() + passes.len());
-        let pause = tokio::time::sleep(settings.backoff);
         tokio::select! {
             Some(ended) = passes.join_next() => {
                 // A pass that panicked ends the process.
@@ -175,8 +176,18 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
                 }
                 busy.insert(id, Some(clock::now() + rest.unwrap_or_default()));
             }
-            () = pause => {}
+            () = back_off(&registry, &settings) => {}
         }
+    }
+}
+
+/// Ends early if the settings change. Otherwise only a restart could take back a very long backoff.
+async fn back_off(registry: &PartitionRegistry, settings: &Settings) {
+    let mut left = settings.backoff;
+    while !left.is_zero() && Settings::of(registry, &registry.node.image.load_full()) == *settings {
+        let step = left.min(SETTINGS_CHECK_INTERVAL);
+        tokio::time::sleep(step).await;
+        left -= step;
     }
 }
 

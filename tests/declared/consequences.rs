@@ -24,6 +24,7 @@ groups:
       share.auto.offset.reset: earliest
       errors.deadletterqueue.topic.name: dlq.jobs
       errors.deadletterqueue.copy.record.enable: true
+  - {name: recent, configs: {share.auto.offset.reset: "by_duration:P30D"}}
 schemas: [{subject: plain-value, format: avro, text: '"int"'}]
 "#;
 
@@ -38,17 +39,32 @@ fn a_change_that_loses_something_later_needs_consent() {
         (ratio, "min.cleanable.dirty.ratio: 1, max.compaction.lag.ms: 1000", 1, compaction),
         (ratio, "min.cleanable.dirty.ratio: 1, segment.ms: 1000", 1, compaction),
         (ratio, "min.cleanable.dirty.ratio: 1, segment.bytes: 2000000", 1, compaction),
+        (ratio, "min.cleanable.dirty.ratio: 1, segment.index.bytes: 24", 1, compaction),
+        (ratio, "min.cleanable.dirty.ratio: 1, segment.jitter.ms: 1000", 1, compaction),
+        ("threads: 0", "threads: 0, log.cleaner.io.max.bytes.per.second: 1e12", 1, compaction),
+        ("threads: 0", "threads: 0, log.cleaner.backoff.ms: 1", 1, compaction),
         (ratio, "min.cleanable.dirty.ratio: 1, min.compaction.lag.ms: 1000", 0, "1 to change"),
         ("segment.ms: 900000", "segment.ms: 1000", 0, "1 to change"),
         ("segment.ms: 900000", "unclean.leader.election.enable: true", 1, "an election in topic plain"),
         ("threads: 0", "threads: 0, highwater.durability: page-cache", 1, "of topics plain and table"),
         ("share.auto.offset.reset: earliest", "", 1, "may skip"),
+        ("P30D", "PT1H", 1, "may skip"),
+        ("P30D", "P31D", 0, "1 to change"),
         ("errors.deadletterqueue.topic.name: dlq.jobs", "", 1, "get no letter"),
         ("errors.deadletterqueue.copy.record.enable: true", "", 1, "no copy"),
         ("schemas:", "# schemas:", 1, "can no longer write"),
     ];
     let wrong = wrong_dry_runs(&site, &rows.map(|(old, new, code, phrase)| (BEFORE.replace(old, new), code, phrase)));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_cleaner_wakes_when_its_backoff_becomes_shorter() {
+    let site = Site::start(1, "--set log.cleaner.backoff.ms=999999999");
+    site.apply("topics: [{name: a, configs: {cleanup.policy: compact, max.compaction.lag.ms: 1}}]", "", 0, &[]);
+    site.shell.ok("seq -f same:%g 10 | highwater produce a --key-separator :");
+    site.apply("cluster: {configs: {log.cleaner.backoff.ms: 50}}", "--yes", 0, &[]);
+    site.shell.soon("highwater consume a --from-beginning --until-end | wc -l | grep -x 1");
 }
 
 #[test]
