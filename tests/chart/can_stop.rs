@@ -71,7 +71,8 @@ fn a_node_can_stop_only_if_partitions_and_quorum_can_spare_it() {
 #[test]
 #[ignore = "slow: .ci/slow runs it"]
 fn nodes_that_fall_behind_fail_the_probe_but_one_stays_for_bootstrapping() {
-    let cluster = Cluster::start_for_failover("fall-behind", 3, &["follower.replication.throttled.rate=1"]);
+    // The leaders throttle, because a resumed follower does not until it learns that it has left the ISR.
+    let cluster = Cluster::start_for_failover("fall-behind", 3, &["leader.replication.throttled.rate=1"]);
     let wait_for_probe = |path: &str, expected: [bool; 3]| {
         let holds = || ([1, 2, 3].map(|node| passes(&cluster, node, path)) == expected).then_some(());
         wait_for(&format!("{path} gives {expected:?}"), DEADLINE, holds);
@@ -89,7 +90,7 @@ fn nodes_that_fall_behind_fail_the_probe_but_one_stays_for_bootstrapping() {
         wait_for_probe("/readyz", [true; 3]);
     };
     for node in ["1", "2", "3"] {
-        cluster.create_topic(node, 1, 3, &[&format!("follower.replication.throttled.replicas=0:{node}")]);
+        cluster.create_topic(node, 1, 3, &["leader.replication.throttled.replicas=*"]);
     }
     wait_for_probe("/readyz/in-sync", [true; 3]);
     fall_behind(1);
