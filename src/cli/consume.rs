@@ -9,11 +9,11 @@ use self::in_group::GroupConsumer;
 use self::in_share_group::{Acknowledgement, ShareConsumer};
 use self::printer::Printer;
 use super::cluster_access::ClusterAccess;
-use super::output::Format;
+use super::output::{self, Format};
 use super::record_schemas::Decoder;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use highwater_client::consumer::{Start, start_offsets};
+use highwater_client::consumer::{OutOfRange, Start, start_offsets};
 use highwater_client::group::member::Member;
 use highwater_client::metadata::Metadata;
 use highwater_client::readers::Readers;
@@ -147,7 +147,16 @@ pub async fn run(consume: Consume, access: &ClusterAccess, format: Format) -> an
     let mut readers = Readers::start(&metadata, starts);
     let mut unfinished: BTreeSet<usize> = partitions.into_iter().collect();
     while !printer.is_done() && !unfinished.is_empty() {
-        let fetched = readers.next().await?;
+        let fetched = match readers.next().await {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                let gone: OutOfRange = error.downcast()?;
+                anyhow::ensure!(start != Start::At(gone.offset), gone);
+                let offset = readers.skip_deleted(gone, TOPIC_DEADLINE).await?;
+                output::note(&format!("warning: {gone}; going on at offset {offset}"));
+                continue;
+            }
+        };
         printer.print(&fetched).await?;
         if until_end && fetched.next >= fetched.last_stable {
             unfinished.remove(&fetched.partition);

@@ -35,7 +35,7 @@ pub enum Start {
     Time(i64),
 }
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("offset {offset} is not in the log of partition {partition}")]
 pub struct OutOfRange {
     pub partition: usize,

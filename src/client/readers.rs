@@ -1,8 +1,9 @@
 //! Reads several partitions side by side.
 
-use super::consumer::{Fetched, read_partition};
+use super::consumer::{Fetched, OutOfRange, Start, read_partition, start_offset};
 use super::metadata::Metadata;
 use std::future::pending;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -28,6 +29,15 @@ impl Readers {
 
     pub fn add(&mut self, partition: usize, offset: i64) {
         self.tasks.spawn(read_partition(self.metadata.clone(), partition, offset, self.sender.clone()));
+    }
+
+    /// Goes on at the oldest record after retention or a purge has overtaken a reader, and returns that offset. Fails
+    /// if the log ends before the reader's offset instead.
+    pub async fn skip_deleted(&mut self, gone: OutOfRange, deadline: Duration) -> anyhow::Result<i64> {
+        let log_start = start_offset(&self.metadata, gone.partition, Start::Earliest, deadline).await?;
+        anyhow::ensure!(gone.offset < log_start, gone);
+        self.add(gone.partition, log_start);
+        Ok(log_start)
     }
 
     /// Waits for the next fetch, or for the failure of a partition after all its fetches. Cancel-safe.

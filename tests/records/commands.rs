@@ -41,6 +41,29 @@ fn librdkafka(cluster: &Cluster, group: &str, strategy: &str, topic: &str) -> Ba
 }
 
 #[test]
+fn consume_goes_on_at_the_oldest_record_if_a_purge_overtakes_it() {
+    let cluster = Cluster::start("overtaken", 1, &[]);
+    cluster.create_topic("t", 1, 1, &[]);
+    lines(&cluster, "echo first | highwater produce t");
+    let mut command = Command::new(HIGHWATER);
+    command.args(["consume", "t", "--from-beginning", "--bootstrap", &cluster.bootstrap()]);
+    let mut consume = Process::start("consume", command, cluster.dir.join("consumed"));
+    wait_for("the first record is printed", DEADLINE, || consume.log().contains("first").then_some(()));
+
+    // The purged records exceed the one fetch that may be under way.
+    let (pid, purge) = (consume.pid(), "seq -f %1000.0f 6000 | highwater produce t; highwater topic purge t --yes");
+    lines(&cluster, &format!("kill -STOP {pid}; {purge}; echo last | highwater produce t; kill -CONT {pid}"));
+    wait_for("the last record is printed", DEADLINE, || {
+        consume.assert_runs();
+        consume.log().contains("last").then_some(())
+    });
+    assert!(consume.log().contains("going on at offset 6001"), "the gap is named");
+
+    let named = bare(&cluster, "highwater consume t -p 0 --offset 0 -e --bootstrap $4");
+    assert_refused(named, "offset 0 is not in the log of partition 0");
+}
+
+#[test]
 fn consume_starts_at_a_time_or_at_the_last_records() {
     let cluster = Cluster::start("starts", 1, &[]);
     cluster.create_topic("t", 3, 1, &[]);

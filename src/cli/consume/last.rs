@@ -38,14 +38,21 @@ pub(crate) async fn find(
 /// Reads ever longer ranges back from the partition's end, until they hold `count` records.
 async fn of_partition(metadata: &Metadata, partition: usize, count: usize) -> anyhow::Result<(Newest, i64)> {
     let end = start_offset(metadata, partition, Start::Latest, OFFSET_DEADLINE).await?;
-    let log_start = start_offset(metadata, partition, Start::Earliest, OFFSET_DEADLINE).await?;
+    let mut log_start = start_offset(metadata, partition, Start::Earliest, OFFSET_DEADLINE).await?;
     let (mut found, mut until, mut span) = (Newest::new(), end, i64::try_from(count)?);
     while found.len() < count && until > log_start {
         let from = until.saturating_sub(span).max(log_start);
         let mut readers = Readers::start(metadata, [(partition, from)]);
         let (mut older, mut next, mut bytes) = (Newest::new(), from, bytes_of(&found));
         while next < until {
-            let fetched = readers.next().await?;
+            let fetched = match readers.next().await {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    log_start = readers.skip_deleted(error.downcast()?, OFFSET_DEADLINE).await?;
+                    next = log_start;
+                    continue;
+                }
+            };
             next = fetched.next;
             for record in fetched.records.into_iter().filter(|record| record.offset < until) {
                 bytes += size(&record);
