@@ -29,6 +29,8 @@ play(async (ui) => {
   await ui.click("Kill", "#node-1");
   await page.waitForURL((url) => url.origin !== ui.base);
   await ui.sees("#node-1", "down");
+  // A verdict may be a second old, so "Healthy" proves the start only after the page has shown another verdict.
+  await ui.sees("#status", /Degraded[^]*1/);
   await ui.click("Start", "#node-1");
   await ui.sees("#status", "Healthy");
 
