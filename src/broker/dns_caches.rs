@@ -1,4 +1,5 @@
-//! Keeps a restarted node hidden until DNS caches have forgotten its former address.
+//! Keeps clients from waiting for a node's former address. A restarted node stays hidden until DNS caches have
+//! forgotten that address.
 //!
 //! A client that cannot reach a leader stalls, and cannot turn to another replica. Clients hear nothing of a fenced
 //! broker, so the broker stays fenced meanwhile. It also stays unready, so that a rolling restart stops no further node.
@@ -17,6 +18,19 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Clients dial a closed port a few more times, and a Service needs about a second to drop a pod.
+const REFUSAL_TIME: Duration = Duration::from_secs(3);
+
+/// Keeps the process alive after its ports have closed, if its address ends with it.
+///
+/// A refused client turns to another broker at once. One that dials a vanished address gets no response, and librdkafka
+/// then waits for 30 seconds, even if the broker has returned meanwhile.
+pub(crate) async fn refuse_last_calls(config: &NodeConfig, health: &Health) {
+    if !config.kafka.get(DNS_CACHE).is_zero() {
+        health.stopping("keeping this address for a moment, so that clients get a refusal instead of silence");
+        tokio::time::sleep(REFUSAL_TIME).await;
+    }
+}
 
 #[derive(Clone, Copy)]
 pub(crate) struct DnsCaches {

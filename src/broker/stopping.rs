@@ -2,6 +2,7 @@
 //! clean stop is written last (replication.md, rule 17).
 
 use super::client_ports::close_ports;
+use super::dns_caches;
 use super::error::BrokerError;
 use super::folder::DataFolder;
 use super::parts::StartedParts;
@@ -37,7 +38,11 @@ impl StartedParts {
             hand_over(&cluster.node.quorum, &cluster.channel, self.config.node_id, epoch).await;
         }
         self.health.stopping("closing ports and logs");
+        let (config, health, has_clients) = (self.config.clone(), self.health.clone(), self.client_ports.is_some());
         self.close(epoch, false).await;
+        if has_clients {
+            dns_caches::refuse_last_calls(&config, &health).await;
+        }
     }
 
     /// Stops without a word to the controller, because there is none that this node may talk to.

@@ -30,7 +30,7 @@ configs! {
     /// How long a broker that is cut off from most nodes closes its client listeners each time; 0 means that it never does.
     ISOLATED_CLOSE: Duration = define("highwater.isolated.close.ms", "10000", int(0, I32));
     /// How long DNS caches may hold a node's former address. A restarted node stays unready and hidden from clients for
-    /// this long, unless a partition needs it.
+    /// this long, unless a partition needs it. With any value above 0, a stopping broker keeps its address for 3 seconds.
     DNS_CACHE: Duration = define("highwater.dns.cache.ms", "0", int(0, 600_000));
     /// How long after the last node's upgrade the controller finalizes it by itself; -1 leaves that to an operator.
     FINALIZE_AFTER: Option<Duration> = define("highwater.upgrade.finalize.after.ms", "-1", int(-1, 365 * 86_400_000));

@@ -3,7 +3,8 @@
 use crate::support::leaders::{partitions, wait_in_sync};
 use crate::support::metrics::get;
 use crate::support::{Cluster, HIGHWATER, run, wait_for};
-use std::time::Duration;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -29,6 +30,26 @@ fn a_restarted_broker_stays_hidden_while_caches_may_be_stale_unless_it_is_needed
     });
     let takes_records = || partitions(&cluster, "orders").filter(|states| states.iter().all(|state| state.1 == 2));
     wait_for("the waiting broker replaces the dead one", DEADLINE, takes_records);
+}
+
+#[test]
+fn a_stopping_broker_refuses_clients_for_a_while_if_its_address_ends_with_it() {
+    let cluster = Cluster::start("last-calls", 1, &["highwater.dns.cache.ms=1"]);
+    // The port closes after this moment, so a slow machine can only lengthen the measured time.
+    let mut last_open = Instant::now();
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.stop(1));
+        wait_for("the port closes", DEADLINE, || {
+            let now = Instant::now();
+            let is_open = TcpStream::connect(("127.0.0.1", cluster.kafka_port(1))).is_ok();
+            if is_open {
+                last_open = now;
+            }
+            (!is_open).then_some(())
+        });
+    });
+    assert!(last_open.elapsed() >= Duration::from_secs(3), "the process ended after {:?}", last_open.elapsed());
+    assert!(cluster.log(1).contains("stopped cleanly"));
 }
 
 #[test]

@@ -129,7 +129,8 @@ spec:
           {{- /* Kubernetes takes some seconds to publish an address. */}}
           {{- $wait := dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
           left=$(({{ eq $wait 0 | ternary 0 (add $wait 5) }} + $(</run/highwater/addressed-at) - $(cut -d . -f 1 /proc/uptime)))
-          ((left <= 0 || left > 600)) || export HIGHWATER_KAFKA_HIGHWATER_DNS_CACHE_MS=${left}000
+          {{- /* Even a node that need not wait must know that its address ends with its pod. */}}
+          export HIGHWATER_KAFKA_HIGHWATER_DNS_CACHE_MS=$((left <= 0 || left > 600 ? 1 : left * 1000))
           # Release 0.5 would refuse the variables.
           case $(highwater --version) in
             *" 0.5."*) unset HIGHWATER_EXISTING_CLUSTER HIGHWATER_KAFKA_HIGHWATER_DNS_CACHE_MS ;;
