@@ -122,6 +122,7 @@ impl<'a> Compiler<'a> {
             let is_listed = node.values.as_ref().is_none_or(|values| values.contains(&only));
             node.values = Some(is_listed.then_some(only).into_iter().collect());
         }
+        node.lists_containers = node.values.iter().flatten().any(|value| value.starts_with(['{', '[']));
         node.all_of.extend(self.list(at, "allOf")?);
         (node.any_of, node.one_of, node.not) =
             (self.list(at, "anyOf")?, self.list(at, "oneOf")?, self.single(at, "not")?);

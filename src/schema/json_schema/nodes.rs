@@ -33,6 +33,8 @@ pub(super) struct Node {
     pub types: Types,
     /// The values of `enum` or `const`, each in the form of [`canonical`].
     pub values: Option<IndexSet<String>>,
+    /// One of the `values` is an object or an array.
+    pub lists_containers: bool,
     /// The target of `$ref` is a member too.
     pub all_of: Vec<NodeId>,
     pub any_of: Vec<NodeId>,
@@ -196,7 +198,7 @@ impl Node {
         self.types.overlaps(Types::OBJECT.or(Types::ARRAY))
             && (self.object.is_some()
                 || self.array.is_some()
-                || self.values.is_some()
+                || self.lists_containers
                 || self.in_place().next().is_some())
     }
 

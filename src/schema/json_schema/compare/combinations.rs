@@ -9,6 +9,9 @@ use crate::flaw::{Flaw, brief};
 use crate::json_schema::nodes::{NOTHING, Types};
 use std::collections::BTreeSet;
 
+/// Two unions of this size are only compared branch by branch. To try each new branch on all old ones takes cubic time.
+const LARGE_BRANCHES_MIN: usize = 32;
+
 impl<'a> Comparison<'a> {
     /// Returns the reasons why a value of the case may not fit the target.
     pub(super) fn covers(&mut self, case: &Case<'a>, target: Subschema<'a>) -> Breaks {
@@ -52,6 +55,10 @@ impl<'a> Comparison<'a> {
     pub(super) fn part(&mut self, case: &Case<'a>, target: Subschema<'a>, part: Part) -> Breaks {
         let direct = match part {
             Part::Keywords => self.keywords(case, target)?,
+            // The split below decides, and names the breaks.
+            Part::AnyOf | Part::OneOf if is_large((target, part)) && case.open.iter().copied().any(is_large) => {
+                breaks::one("the alternatives have changed")
+            }
             Part::AnyOf | Part::OneOf => self.alternatives(case, target, part)?,
             // These two ask further goals for a narrower case, which is split there.
             Part::Not => return self.negation(case, target),
@@ -222,6 +229,10 @@ fn described(case: &Case<'_>) -> String {
         })
     });
     case.value.map(|value| brief(value).into_owned()).or(tag).unwrap_or_else(|| case.types.to_string())
+}
+
+fn is_large((holder, part): Choice<'_>) -> bool {
+    holder.ids(part).len() >= LARGE_BRANCHES_MIN
 }
 
 fn fewer(best: Option<Vec<Flaw>>, other: Vec<Flaw>) -> Option<Vec<Flaw>> {

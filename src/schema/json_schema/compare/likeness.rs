@@ -86,6 +86,7 @@ impl Outline {
         let Node {
             types,
             values,
+            lists_containers: _,
             all_of,
             any_of,
             one_of,

@@ -174,6 +174,9 @@ impl<'a> Comparison<'a> {
             let mut found = Vec::new();
             for case in &members.cases {
                 breaks::add(&mut found, "", self.covers(case, demand)?);
+                if self.is_enough(case, &found) {
+                    break;
+                }
             }
             let (name, found) = match theirs {
                 _ if found.is_empty() => continue,

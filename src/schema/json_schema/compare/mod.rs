@@ -1,8 +1,8 @@
 //! Finds the values that a writer's JSON Schema allows and a reader's does not.
 //!
 //! The comparison tries to prove that each value of a *case* fits a subschema of the reader. A case holds all that is
-//! known about a value: the subschemas that it fits, and those that it does not. Whatever cannot be proved is a break,
-//! so a rule may be incomplete but never wrong.
+//! known about a value: the subschemas that it fits, and those that it does not. A failed proof counts as a break, so a
+//! rule may be incomplete but never wrong.
 //!
 //! ```text
 //! goals: each question once ─→ combinations: allOf, anyOf, oneOf, not, if ─┬→ scalars: types, values, limits

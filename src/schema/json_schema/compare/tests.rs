@@ -210,6 +210,20 @@ fn large_schemas_are_compared_by_their_change() {
 }
 
 #[test]
+fn a_union_of_hundreds_of_tagged_objects_can_evolve() {
+    let union = |count, more: &str| {
+        let members = |n| format!("'data':{{'type':'object','properties':{{'p{n}':{{}}{more}}}}},'k':{{'const':{n}}}");
+        let event = |n| format!("{{'type':'object','required':['k'],'properties':{{{}}}}}", members(n));
+        format!("{{'oneOf':[{}]}}", numbered(count, ",", event))
+    };
+    expect([
+        (lenient(&union(500, ""), &union(501, "")), ""),
+        (lenient(&union(300, ""), &union(300, ",'v':{'type':'string'}")), ""),
+        (lenient(&union(300, ""), &union(299, "")), "the alternative with k = 299 was removed"),
+    ]);
+}
+
+#[test]
 fn small_schemas_cannot_cause_much_work() {
     // Each level doubles the cases, because the two branches differ.
     let doubled = |kind: &str| {
