@@ -1,7 +1,7 @@
 //! Matches any pattern by backtracking, as ECMA-262 describes it, and counts each step.
 
 use super::classes;
-use super::expression::{Expression, Parsed};
+use super::expression::{Expression, Parsed, UNLIMITED};
 use crate::bounds::Steps;
 use crate::flaw::Flaw;
 use regex_syntax::hir::ClassUnicodeRange;
@@ -38,6 +38,11 @@ enum Instruction {
         class: usize,
         least: u32,
         most: u32,
+        is_backward: bool,
+    },
+    /// Takes one letter of any of these classes. Unlike a fork, it leaves no choice open.
+    AnyLetter {
+        classes: Box<[usize]>,
         is_backward: bool,
     },
     Start,
@@ -106,7 +111,11 @@ impl Program {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let ranges = self.classes.iter().map(|(_, ranges)| size_of_val(&**ranges));
-        size_of_val(&*self.code) + size_of_val(&*self.classes) + ranges.sum::<usize>()
+        let lists = self.code.iter().map(|one| match one {
+            Instruction::AnyLetter { classes, .. } => size_of_val(&**classes),
+            _ => 0,
+        });
+        size_of_val(&*self.code) + lists.sum::<usize>() + size_of_val(&*self.classes) + ranges.sum::<usize>()
     }
 
     pub(super) fn matches(&self, text: &str, steps: &mut Steps) -> Result<bool, Flaw> {
@@ -131,6 +140,10 @@ impl Program {
             Expression::End => self.code.push(End),
             Expression::Sequence(parts) if is_backward => parts.iter().rev().for_each(|part| add(self, part)),
             Expression::Sequence(parts) => parts.iter().for_each(|part| add(self, part)),
+            Expression::Either(parts) if parts.iter().all(|part| matches!(part, Expression::Letter(_))) => {
+                let letter = |part: &Expression| if let Expression::Letter(class) = part { Some(*class) } else { None };
+                self.code.push(AnyLetter { classes: parts.iter().filter_map(letter).collect(), is_backward });
+            }
             Expression::Either(parts) => {
                 let (mut jumps, last) = (Vec::new(), parts.len() - 1);
                 for part in &parts[..last] {
@@ -145,6 +158,15 @@ impl Program {
             &Expression::Repeat { ref inner, least, most, is_greedy, ref groups } => {
                 if let (Expression::Letter(class), true) = (&**inner, is_greedy) {
                     return self.code.push(Letters { class: *class, least, most, is_backward });
+                }
+                // Such a loop needs no count and cannot stand still, so a round keeps only one choice open.
+                if is_greedy && least <= 1 && most == UNLIMITED && !has_groups && inner.takes_a_letter() {
+                    let skip = self.reserve();
+                    add(self, inner);
+                    let exit = self.code.len() + 2;
+                    self.code.extend([Fork(exit), Jump(skip + 1)]);
+                    self.code[skip] = if least == 0 { Fork(exit) } else { Jump(skip + 1) };
+                    return;
                 }
                 let counter = self.registers;
                 self.registers += 2;
@@ -228,6 +250,11 @@ impl Search<'_> {
                     self.push(Choice::Shorten { address: address as u32 + 1, at: end as u32, least: start as u32 })?;
                 }
                 onward(Some(end))
+            }
+            Instruction::AnyLetter { ref classes, is_backward } => {
+                self.steps.spend(classes.len())?;
+                let mut ends = classes.iter().map(|class| self.letters(*class, 1, at, is_backward));
+                onward(ends.find(|end| !matches!(end, Ok((0, _)))).transpose()?.map(|(_, end)| end))
             }
             Instruction::Start => onward((at == 0).then_some(at)),
             Instruction::End => onward((at == self.text.len()).then_some(at)),

@@ -44,6 +44,17 @@ pub(super) enum Expression {
 }
 
 impl Expression {
+    /// Tells whether it is certain that no match is empty.
+    pub(super) fn takes_a_letter(&self) -> bool {
+        match self {
+            Expression::Letter(_) => true,
+            Expression::Sequence(parts) => parts.iter().any(Expression::takes_a_letter),
+            Expression::Either(parts) => parts.iter().all(Expression::takes_a_letter),
+            Expression::Repeat { inner, least, .. } => *least > 0 && inner.takes_a_letter(),
+            _ => false,
+        }
+    }
+
     /// Returns the number of letters, if all matches have the same. Anchors have none here, because they are no letters.
     pub(super) fn length(&self) -> Option<usize> {
         match self {

@@ -113,13 +113,21 @@ fn only_backtracking_can_reach_a_limit() {
     assert_eq!(results("(?=(|a){1000000})", &["a"]), "a pattern needs too much memory to be checked");
 }
 
+#[test]
+fn a_repeated_group_behind_a_look_ahead_takes_a_text_of_a_whole_batch() {
+    let text = "a".repeat(1_000_000);
+    for pattern in [r"^(?!\s)(.|\n)*$", r"^(?:(?!\.\.).)*$", r"^(?=a)(?:(?!\s)\w)+$"] {
+        assert_eq!(results(pattern, &[&text, " .."]), "+-", "{pattern}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]
 
     /// An empty look-ahead changes nothing but the engine.
     #[test]
     fn both_engines_agree(
-        pattern in r"\^?((a|é|\.|\[\^a\]|\(a\|é?é\)|\(a\*é\?\))(\*|\+\?|\?|\{2\}|\{1,3\})?){1,4}\$?",
+        pattern in r"\^?((a|é|\.|\[\^a\]|\(a\|é?é\)|\(a\*é\?\)|\(a\|é\)|\(a\+é\?\))(\*|\+|\+\?|\?|\{2\}|\{1,3\})?){1,4}\$?",
         texts in prop::collection::vec("[aéb]{0,6}", 16),
     ) {
         let texts = Vec::from_iter(texts.iter().map(String::as_str));
