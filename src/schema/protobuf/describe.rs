@@ -299,8 +299,12 @@ fn is_own_map_entry(owner: &DescriptorProto, type_name: &str) -> bool {
 fn separate_json_names(fields: &mut [FieldDescriptorProto]) {
     let mut counts = BTreeMap::<String, usize>::new();
     fields.iter().for_each(|field| *counts.entry(json_name(field.name())).or_default() += 1);
-    for field in fields.iter_mut().filter(|field| field.json_name.is_none() && counts[&json_name(field.name())] > 1) {
-        field.json_name = field.name.clone();
+    for field in fields {
+        // A descriptor writes the usual name out.
+        let usual = json_name(field.name());
+        if counts[&usual] > 1 && field.json_name.as_ref().is_none_or(|own| *own == usual) {
+            field.json_name = field.name.clone();
+        }
     }
 }
 

@@ -85,3 +85,9 @@ fn a_descriptor_needs_no_reference_for_an_import_of_options() {
     assert!(!text.meaning().unwrap().needs_reference("rules.proto"));
     assert!(Schema::parse(Protobuf, &file("p.Rule a = 1;"), &imports(&[("rules.proto", RULES)])).is_err());
 }
+
+#[test]
+fn fields_of_proto2_may_share_the_json_name_that_a_descriptor_writes_out() {
+    let file = |option: &str| format!("message A {{ optional int32 a = 1 {option}; optional int32 a_ = 2 {option}; }}");
+    assert!(are_alike(&parse(&file("")), &parse(&file("[json_name = 'a']"))));
+}
