@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 
 /// A refusal is forgotten after this time.
 pub const KEPT_FOR: Duration = Duration::from_secs(300);
-/// The most addresses that are remembered for each cause.
-const ADDRESSES_MAX: usize = 200;
+/// The most addresses of each cause whose last refusal is kept for the doctor.
+const DESCRIBED_MAX: usize = 200;
+/// The most addresses of all causes whose lines are remembered. A forgotten address gets a first line again.
+const LOGGED_MAX: usize = 5_000;
 const PERIOD: Duration = Duration::from_secs(60);
 /// The most lines of one address and cause in a period. Each is about a different refusal.
 const ADDRESS_LINES_MAX: usize = 10;
@@ -24,12 +26,14 @@ pub struct RecentRefusals {
     pub count: u64,
 }
 
-struct Entry {
-    recent: RecentRefusals,
+/// The log lines about one address and cause.
+struct Lines {
+    refused_at: Instant,
     /// The refusals since the last line.
     left_out: u64,
+    is_named: bool,
     /// The fingerprints and times of the lines within the last period.
-    lines: Vec<(u64, Instant)>,
+    recent: Vec<(u64, Instant)>,
 }
 
 /// The first line about an address has a quota of its own, so that the further lines of others cannot displace it.
@@ -40,39 +44,40 @@ enum Quota {
 }
 
 pub(super) struct Table {
-    by_cause: BTreeMap<Cause, BTreeMap<IpAddr, Entry>>,
+    by_cause: BTreeMap<Cause, BTreeMap<IpAddr, RecentRefusals>>,
+    lines: BTreeMap<(Cause, IpAddr), Lines>,
     /// For each quota: the start of its present second, and the lines since then.
     seconds: [Option<(Instant, u32)>; 2],
 }
 
 impl Table {
     pub(super) const fn new() -> Table {
-        Table { by_cause: BTreeMap::new(), seconds: [None; 2] }
+        Table { by_cause: BTreeMap::new(), lines: BTreeMap::new(), seconds: [None; 2] }
     }
 
     /// Adds a refusal. If it gets a line, returns how many of its address and cause got none since the last line.
     pub(super) fn add(&mut self, refusal: &Refusal, fingerprint: u64, now: Instant) -> Option<u64> {
         let (entries, address) = (self.by_cause.entry(refusal.cause).or_default(), refusal.peer.ip().to_canonical());
-        if entries.len() >= ADDRESSES_MAX && !entries.contains_key(&address) {
-            let oldest = entries.iter().min_by_key(|(_, entry)| entry.recent.last_at).map(|(address, _)| *address);
-            entries.remove(&oldest.expect("the table is full"));
-        }
-        let recent = RecentRefusals { last: refusal.clone(), last_at: now, count: 1 };
-        let mut entry = match entries.remove(&address).filter(|entry| entry.is_recent(now)) {
-            Some(old) => Entry { recent: RecentRefusals { count: old.recent.count + 1, ..recent }, ..old },
-            None => Entry { recent, left_out: 0, lines: Vec::new() },
-        };
-        entry.lines.retain(|(_, at)| now.saturating_duration_since(*at) < PERIOD);
-        let is_new = entry.lines.len() < ADDRESS_LINES_MAX && entry.lines.iter().all(|(seen, _)| *seen != fingerprint);
-        let quota = if entry.lines.is_empty() { Quota::FirstLines } else { Quota::FurtherLines };
+        let earlier = take(entries, &address, DESCRIBED_MAX, now, |entry| entry.last_at);
+        let count = earlier.map_or(0, |earlier| earlier.count) + 1;
+        entries.insert(address, RecentRefusals { last: refusal.clone(), last_at: now, count });
+
+        let (key, new) =
+            ((refusal.cause, address), Lines { refused_at: now, left_out: 0, is_named: false, recent: vec![] });
+        let mut lines = take(&mut self.lines, &key, LOGGED_MAX, now, |lines| lines.refused_at).unwrap_or(new);
+        lines.recent.retain(|(_, at)| now.saturating_duration_since(*at) < PERIOD);
+        let is_new =
+            lines.recent.len() < ADDRESS_LINES_MAX && lines.recent.iter().all(|(seen, _)| *seen != fingerprint);
+        let quota = if lines.is_named { Quota::FurtherLines } else { Quota::FirstLines };
         let line = if is_new && take_line(&mut self.seconds[quota as usize], now) {
-            entry.lines.push((fingerprint, now));
-            Some(std::mem::take(&mut entry.left_out))
+            lines.is_named = true;
+            lines.recent.push((fingerprint, now));
+            Some(std::mem::take(&mut lines.left_out))
         } else {
-            entry.left_out += 1;
+            lines.left_out += 1;
             None
         };
-        entries.insert(address, entry);
+        self.lines.insert(key, Lines { refused_at: now, ..lines });
         line
     }
 
@@ -80,8 +85,8 @@ impl Table {
     pub(super) fn recent(&mut self, now: Instant, per_cause_max: usize) -> Vec<RecentRefusals> {
         let mut all = Vec::new();
         for entries in self.by_cause.values_mut() {
-            entries.retain(|_, entry| entry.is_recent(now));
-            let mut of_cause = Vec::from_iter(entries.values().map(|entry| &entry.recent));
+            entries.retain(|_, entry| is_recent(entry.last_at, now));
+            let mut of_cause = Vec::from_iter(entries.values());
             of_cause.sort_by_key(|recent| std::cmp::Reverse(recent.last_at));
             all.extend(of_cause.into_iter().take(per_cause_max).cloned());
         }
@@ -89,10 +94,24 @@ impl Table {
     }
 }
 
-impl Entry {
-    fn is_recent(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.recent.last_at) < KEPT_FOR
+/// Removes the key's entry, and returns it if it is recent. A full map without that key loses its oldest entry instead.
+fn take<K: Ord + Copy, V>(
+    map: &mut BTreeMap<K, V>,
+    key: &K,
+    entries_max: usize,
+    now: Instant,
+    time: impl Fn(&V) -> Instant,
+) -> Option<V> {
+    let own = map.remove(key);
+    if map.len() >= entries_max {
+        let oldest = map.iter().min_by_key(|(_, entry)| time(entry)).map(|(key, _)| *key);
+        map.remove(&oldest.expect("the map is full"));
     }
+    own.filter(|own| is_recent(time(own), now))
+}
+
+fn is_recent(at: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(at) < KEPT_FOR
 }
 
 fn take_line(second: &mut Option<(Instant, u32)>, now: Instant) -> bool {
@@ -130,6 +149,17 @@ mod tests {
     }
 
     #[test]
+    fn each_address_of_a_fleet_is_named_and_once_a_minute_at_most() {
+        for (fleet, lines) in [(300, 900), (3_000, 3_000 + 2_400)] {
+            let (mut table, start, mut named) = (Table::new(), Instant::now(), Vec::new());
+            for now in (0..180).map(|second| start + Duration::from_secs(second)) {
+                named.extend((0..fleet).filter(|address| table.add(&from(*address, Cause::Tls), 0, now).is_some()));
+            }
+            assert_eq!((std::collections::BTreeSet::from_iter(&named).len(), named.len()), (fleet as usize, lines));
+        }
+    }
+
+    #[test]
     fn a_crowd_fills_neither_the_log_nor_the_table() {
         let (mut table, start) = (Table::new(), Instant::now());
         table.add(&from(0, Cause::Records), 0, start);
@@ -137,8 +167,10 @@ mod tests {
         let lines = (1..5_000).filter_map(|address| table.add(&from(address, Cause::Tls), 0, at(address))).count();
         assert_eq!(lines, LINES_MAX as usize - 1);
         let kept = table.recent(at(5_000), usize::MAX);
-        assert_eq!(kept.len(), ADDRESSES_MAX + 1);
-        assert_eq!([&kept[0].last, &kept[ADDRESSES_MAX].last], [&from(4_999, Cause::Tls), &from(0, Cause::Records)]);
+        assert_eq!(kept.len(), DESCRIBED_MAX + 1);
+        assert_eq!([&kept[0].last, &kept[DESCRIBED_MAX].last], [&from(4_999, Cause::Tls), &from(0, Cause::Records)]);
         assert_eq!(table.add(&from(4_999, Cause::Tls), 0, at(2_000_000)), Some(1), "its line comes with its next try");
+        (5_000..5_100).for_each(|address| _ = table.add(&from(address, Cause::Tls), 0, at(2_000_000)));
+        assert_eq!(table.lines.len(), LOGGED_MAX);
     }
 }
