@@ -10,7 +10,7 @@ use std::time::Duration;
 
 mod delays;
 mod flags;
-mod large_batches;
+pub mod large_batches;
 mod losses;
 mod lost_output;
 mod order;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 
 const RECORDS: i64 = 160;
 const VALUE_BYTES: usize = 500_000;
-const LARGE_MESSAGES: &str = "max.message.bytes=2000000";
+pub const LARGE_MESSAGES: &str = "max.message.bytes=2000000";
 const LARGE_NODE: &str = "highwater.memory.max.bytes=2147483648";
 const SMALL_NODE: &str = "highwater.memory.max.bytes=268435456";
 
@@ -22,7 +22,7 @@ fn value(number: i64) -> String {
 }
 
 /// Returns a batch that expands to 80 MB. Its 80 keys name the schema with the id 1.
-fn large_batch(first_ms: i64) -> Bytes {
+pub fn large_batch(first_ms: i64) -> Bytes {
     let mut batch = BatchBuilder::new().compression(Compression::Zstd);
     for number in 0..RECORDS {
         let key = format!("\0\0\0\0\x01{}", number % 80);

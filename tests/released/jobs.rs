@@ -3,12 +3,17 @@
 //! No check depends on the archive's age. Due records wait in a paused schedule, and the others are due in 2200. A
 //! stored lock counts from the load of its partition. A stored back-off may be over, so `state` leaves it out.
 
-use super::cluster::{DEADLINE, FixedNodes};
+use super::cluster::{DEADLINE, FixedNodes, Format};
 use super::format_three::{DEAD_LETTERS, cli, json, records_of};
+use super::rollback::LAST_RELEASE;
 use super::story::create;
+use crate::queues::large_batches::{LARGE_MESSAGES, large_batch};
+use crate::security::fixture::{Connection, produce_request};
 use crate::share::member::{ACCEPT, Member, REJECT, RELEASE};
 use crate::share::queue::Queue;
-use crate::support::wait_for;
+use crate::support::{HIGHWATER, have, wait_for};
+use highwater::platform::clock::wall_ms;
+use highwater::wire::error_code::ErrorCode;
 use std::collections::BTreeSet;
 
 /// A schedule's leader writes a chunk and a checkpoint after 65,536 pending records.
@@ -148,4 +153,33 @@ fn check_order(nodes: &FixedNodes) {
         member.settle(offset..offset + 1, ACCEPT);
     }
     ordered.wait_for_start(5);
+}
+
+#[test]
+#[ignore = "slow: .ci/slow runs it"]
+fn a_schedule_takes_no_batch_that_the_last_release_cannot_read_before_the_upgrade_is_finalized() {
+    if !have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut nodes = FixedNodes::in_network(92, LAST_RELEASE.as_ref(), folder.path(), Format::Four);
+    nodes.start_all();
+    create(&nodes, "due", 1, &[]);
+    create(&nodes, "later", 1, &["highwater.schedule.target=due", "highwater.schedule.paused=true", LARGE_MESSAGES]);
+    nodes.binary = HIGHWATER.into();
+    for node in 1..=3 {
+        nodes.stop(node);
+        nodes.start(node);
+        nodes.wait_whole();
+    }
+    let (request, too_large) = (produce_request("later", large_batch(wall_ms())), ErrorCode::MessageTooLarge.code());
+    let produce = || {
+        let code = |node| {
+            Connection::open(&nodes.kafka(node)).call(9, &request).responses[0].partition_responses[0].error_code
+        };
+        (1..=3).map(code).find(|code| [0, too_large].contains(code))
+    };
+    assert_eq!(wait_for("the leader's response", DEADLINE, produce), too_large);
+    cli(&nodes, "cluster upgrade finalize");
+    wait_for("the leader takes the batch", DEADLINE, || produce().filter(|code| *code == 0));
 }

@@ -75,7 +75,10 @@ impl UncheckedRecords {
 
     /// Returns the most bytes that the batch may have once it is decompressed.
     pub fn decompressed_max(&self) -> usize {
-        self.rules.batch_bytes_max.saturating_mul(GROWTH_MAX).max(GROWN_BYTES_MIN)
+        match self.rules.schedule {
+            Some(schedule) if !schedule.takes_large_batches => GROWN_BYTES_MIN,
+            _ => self.rules.batch_bytes_max.saturating_mul(GROWTH_MAX).max(GROWN_BYTES_MIN),
+        }
     }
 
     /// Works like [`UncheckedRecords::prepare`], but reads at most `decompressed_max` bytes of a compressed batch.

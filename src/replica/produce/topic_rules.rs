@@ -9,6 +9,7 @@ use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
+use highwater_metadata::levels::Feature;
 use highwater_records::compression::Compression;
 use imbl::OrdMap;
 use parking_lot::Mutex;
@@ -42,6 +43,8 @@ pub struct ScheduleRules {
     pub target_batch_bytes_max: usize,
     /// The rules' `schemas` are those of this topic.
     pub schemas_of: Option<TopicId>,
+    /// Every possible leader can read a batch that expands beyond 64 MiB.
+    pub takes_large_batches: bool,
 }
 
 /// The overrides from which rules were resolved. The rules hold as long as these are the same.
@@ -52,6 +55,7 @@ struct Overrides {
     target: Option<(TopicId, OrdMap<String, String>)>,
     broker: OrdMap<String, String>,
     all_brokers: OrdMap<String, String>,
+    takes_large_batches: bool,
 }
 
 struct Resolved {
@@ -98,6 +102,7 @@ fn overrides(image: &Image, topic: &Topic, me: BrokerId) -> Overrides {
         target: target_of(image, topic).map(|target| (target.id, image.configs.of_topic(&target.name))),
         broker: image.configs.of(&ConfigResource::Broker(me)),
         all_brokers: image.configs.of(&ConfigResource::BrokerDefault),
+        takes_large_batches: image.allows(Feature::LargeScheduledBatches),
     }
 }
 
@@ -119,7 +124,12 @@ fn resolve(image: &Image, topic: &Topic, config: &BrokerConfigs, me: BrokerId) -
     ProduceRules {
         keys_required: of_target.keys_required,
         schemas: if schemas_of.is_some() { of_target.schemas } else { own.schemas },
-        schedule: Some(ScheduleRules { delay_max_ms, target_batch_bytes_max: of_target.batch_bytes_max, schemas_of }),
+        schedule: Some(ScheduleRules {
+            delay_max_ms,
+            target_batch_bytes_max: of_target.batch_bytes_max,
+            schemas_of,
+            takes_large_batches: image.allows(Feature::LargeScheduledBatches),
+        }),
         ..own
     }
 }
