@@ -87,3 +87,23 @@ fn a_malformed_name_never_becomes_a_principal() {
     let codes = Vec::from_iter(client.send(2, &request).unwrap().results.iter().map(|row| row.error_code));
     assert_eq!(codes, [0, ErrorCode::InvalidRequest.code()]);
 }
+
+#[test]
+fn a_long_text_from_the_admin_port_breaks_no_response() {
+    let cluster = Cluster::start("long-texts", 1, &[]);
+    let replicas = Vec::from_iter((0..6_000).map(|partition| format!("{partition}:1"))).join(",");
+    let key = "leader.replication.throttled.replicas";
+    cluster.create_topic("orders", 1, 1, &[&format!("{key}={replicas}"), "retention.ms=7"]);
+    let resource = describe_configs_request::DescribeConfigsResource::default().with_resource_type(2);
+    let resource = resource.with_resource_name(text("orders")).with_configuration_keys(None);
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
+    for version in [1, 4] {
+        let response = RawClient::connect(&cluster, "tool").send(version, &request).expect("the connection stays open");
+        let row = |name: &str| response.results[0].configs.iter().find(|row| row.name.as_str() == name).unwrap();
+        assert_eq!((&row(key).value, &row(key).synonyms[0].value), (&None, &None));
+        assert_eq!(row("retention.ms").value.as_deref(), Some("7"));
+    }
+
+    let told = cluster.cli(1, &["group", "describe", &"ü".repeat(10_000)]).stderr();
+    assert!(told.contains("üü…üü") && !told.contains("connection broke"), "{told}");
+}

@@ -21,6 +21,8 @@ use tonic::codegen::http::{Request, Response, header};
 
 /// The largest request that is read only to name the object of a refused call.
 const REFUSED_BYTES_MAX: usize = 2_048;
+/// The message of a failure is a header, and tonic drops a response whose headers exceed 16 KiB.
+const ENCODED_MESSAGE_BYTES_MAX: usize = 15 << 10;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -96,7 +98,8 @@ impl Gate {
                 request.extensions_mut().insert(CallerRole(caller.role));
                 let losses = LossesOfCall(NotedLosses::default(), call.as_mut().map(|call| &mut call.entry));
                 request.extensions_mut().insert(losses.0.clone());
-                let response = self.router.call(request).await?;
+                let mut response = self.router.call(request).await?;
+                shorten_message(&mut response);
                 let status = status_of(&response);
                 (response, status)
             }
@@ -148,6 +151,18 @@ fn class(caller: &Caller, method: Method, is_allowed: bool) -> Option<Class> {
         // The node that forwards a read has audited it.
         Effect::Read if caller.credential != Credential::Node => Some(Class::Read),
         Effect::Read | Effect::Routine => None,
+    }
+}
+
+/// Cuts the middle out of a failure's long message, which may quote long names. Its end says what to do.
+fn shorten_message(response: &mut Response<Body>) {
+    if response.headers().get(Status::GRPC_MESSAGE).is_some_and(|text| text.len() > ENCODED_MESSAGE_BYTES_MAX) {
+        let status = status_of(response);
+        // The encoding may triple the bytes.
+        let (text, kept) = (status.message(), ENCODED_MESSAGE_BYTES_MAX / 8);
+        let (start, end) = (text.floor_char_boundary(kept), text.ceil_char_boundary(text.len().saturating_sub(kept)));
+        _ = Status::new(status.code(), format!("{}…{}", &text[..start], &text[end..]))
+            .add_header(response.headers_mut());
     }
 }
 

@@ -3,7 +3,9 @@
 use crate::names::text;
 use highwater_config::definition::Kind;
 use highwater_metadata::config_view::DescribedConfig;
+use highwater_wire::lossy::TEXT_BYTES_MAX;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
+use kafka_protocol::protocol::StrBytes;
 
 pub(crate) fn config_row(
     config: DescribedConfig,
@@ -13,7 +15,7 @@ pub(crate) fn config_row(
 ) -> DescribeConfigsResourceResult {
     let mut row = DescribeConfigsResourceResult::default()
         .with_name(text(config.name))
-        .with_value(config.value().map(text))
+        .with_value(config.value().and_then(sendable))
         .with_is_sensitive(config.kind == Kind::Secret)
         .with_read_only(config.read_only)
         .with_config_source(config.source as i8)
@@ -22,7 +24,7 @@ pub(crate) fn config_row(
         let synonyms = config.synonyms.into_iter().map(|(name, value, source)| {
             DescribeConfigsSynonym::default()
                 .with_name(text(name))
-                .with_value(Some(text(&value)))
+                .with_value(sendable(&value))
                 .with_source(source as i8)
         });
         row.synonyms = synonyms.collect();
@@ -32,6 +34,11 @@ pub(crate) fn config_row(
         row.documentation = with_docs.then(|| text(config.doc));
     }
     row
+}
+
+/// A file or the admin API can set a value that is too long for the protocol. Java's client would die on it.
+fn sendable(value: &str) -> Option<StrBytes> {
+    (value.len() <= TEXT_BYTES_MAX).then(|| text(value))
 }
 
 /// Returns Kafka's number for the type.
