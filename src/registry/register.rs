@@ -191,21 +191,25 @@ fn check_as_new(view: &View, subject: &str, candidate: &mut Candidate) -> Outcom
         let is_inherited = latest.is_some_and(|latest| latest.rule_set.as_ref() == Some(rules));
         rules.check().or_else(|refusal| is_inherited.then_some(()).ok_or(refusal))?;
     }
-    let stored_text = || unparsed::in_context(view, context_of(subject), content);
-    match parsed {
-        Ok(_) if stored_text().is_some() => Ok(()),
-        Ok(parsed) => {
+    let stored_text = unparsed::in_context(view, context_of(subject), content);
+    let has_id = |content: &Content| {
+        view.uses_of_guid(content.guid()).any(|other| context_of(&other.subject) == context_of(subject))
+    };
+    match (stored_text, parsed) {
+        (Some(text), parsed) => {
+            // A copy keeps the spelling of its source, and its id belongs to that spelling.
+            let stored = Content { text, ..content.clone() };
+            if parsed.is_err() || (has_id(&stored) && !has_id(content)) {
+                *content = stored;
+            }
+            Ok(())
+        }
+        (None, Ok(parsed)) => {
             admission::check_size(view, subject, content, *parsing_bytes)?;
             let is_checked = config.validate_new_schemas != Some(false);
             if is_checked { admission::check_lapses(view, subject, parsed) } else { Ok(()) }
         }
-        Err(reason) => match stored_text() {
-            Some(text) => {
-                content.text = text;
-                Ok(())
-            }
-            None => admission::check_unparsed(view, subject, content, reason),
-        },
+        (None, Err(reason)) => admission::check_unparsed(view, subject, content, reason),
     }
 }
 

@@ -275,7 +275,7 @@ impl Registry {
             Err(error @ (SubmitError::Timeout(_) | SubmitError::Unreachable(_) | SubmitError::Stopping)) => {
                 Ok(Commit::Unknown(error))
             }
-            Err(error) => Err(ErrorKind::Unavailable.because(format!("Nothing was changed: {error}"))),
+            Err(error) => Err(ErrorKind::Unavailable.because(format!("The controller refused a change: {error}"))),
         }
     }
 
@@ -292,7 +292,11 @@ impl Registry {
                         |view: &View| (view.schemas.revision, view.image.mirrors.revision, view.image.access.revision);
                     facts(one) == facts(other) && error.kind != ErrorKind::TooLarge
                 };
-                if is_same(&view, &proven) { Err(error) } else { self.run(proven, move |view| again(view)).await }
+                let outcome = match is_same(&view, &proven) {
+                    true => Err(error),
+                    false => self.run(proven.clone(), move |view| again(view)).await,
+                };
+                outcome.map_err(|error| proven.unless_restoring(error))
             }
             outcome => outcome,
         }

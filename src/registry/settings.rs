@@ -2,7 +2,7 @@
 
 use super::content::{from_json, json};
 use super::contract::{Metadata, RuleSet};
-use super::error::{ErrorKind, Outcome};
+use super::error::{ErrorKind, Outcome, RegistryError};
 use super::names::{self, ALL_CONTEXTS, context_of, is_context, qualified};
 use super::view::{Shown, View};
 use highwater_metadata::image::bucket::Ownership;
@@ -19,6 +19,7 @@ pub const LEVELS: [&str; 7] =
     ["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
 const LEVEL_DEFAULT: &str = "BACKWARD";
 pub const POLICIES: [&str; 2] = ["STRICT", "LENIENT"];
+const RESTORING: &str = "The cluster is being restored. Try again once that is complete.";
 
 /// Declares the config. Each field is absent in JSON unless it is set.
 macro_rules! config {
@@ -151,10 +152,18 @@ impl View {
             ));
         }
         match bucket.is_restoring() {
-            true => {
-                Err(ErrorKind::Unavailable.because("The cluster is being restored. Try again once that is complete."))
-            }
+            true => Err(ErrorKind::Unavailable.because(RESTORING)),
             false => Ok(()),
+        }
+    }
+
+    /// A schema that is missing during a restore may still come, so "not found" must not be final then.
+    pub(crate) fn unless_restoring(&self, error: RegistryError) -> RegistryError {
+        let is_missing = matches!(error.kind, ErrorKind::NoSubject | ErrorKind::NoVersion | ErrorKind::NoSchema);
+        if is_missing && self.image.tiers.bucket.is_restoring() {
+            ErrorKind::Unavailable.because(RESTORING)
+        } else {
+            error
         }
     }
 

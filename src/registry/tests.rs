@@ -1,5 +1,11 @@
+use super::cache::Cache;
 use super::content::{Content, Entry, Reference};
 use super::copy::Copied;
+use super::error::ErrorKind;
+use super::view::View;
+use highwater_budget::{Pool, Share};
+use highwater_metadata::image::Image;
+use highwater_metadata::image::bucket::Ownership;
 
 fn entry(subject: &str, version: i32, referred: &[&str]) -> Entry {
     let reference = |subject: &&str| Reference { name: "n".into(), subject: subject.to_string(), version: 1 };
@@ -41,4 +47,17 @@ fn two_prints_of_a_schema_with_a_reference_compare_as_equal() {
 fn the_guid_of_a_plain_schema_is_the_md5_of_its_text() {
     let content = Content { text: r#""string""#.into(), ..Content::default() };
     assert_eq!(content.guid().simple().to_string(), "095d71cf12556b9d5e330ad575b3df5d");
+}
+
+#[test]
+fn no_schema_is_finally_missing_while_a_restore_runs() {
+    let kind_under = |ownership| {
+        let mut image = Image::default();
+        image.tiers.bucket.ownership = ownership;
+        let cache = Cache::new(&Pool::new(Share::SchemaCache, 1 << 20));
+        let view = View { schemas: image.schemas.clone(), image: image.into(), cache, new_bytes_max: 0 };
+        [ErrorKind::NoSchema, ErrorKind::InvalidSchema].map(|kind| view.unless_restoring(kind.because("")).kind)
+    };
+    assert_eq!(kind_under(Ownership::Restoring), [ErrorKind::Unavailable, ErrorKind::InvalidSchema]);
+    assert_eq!(kind_under(Ownership::default()), [ErrorKind::NoSchema, ErrorKind::InvalidSchema]);
 }

@@ -7,11 +7,12 @@ use super::names::{context_of, qualified};
 use super::view::{Found, Shown, View};
 use highwater_schema::source::Format;
 use highwater_schema::spelling;
+use highwater_text::quoting;
 use std::collections::BTreeSet;
 
 /// The way to go on with schemas that cannot be parsed.
 pub(crate) fn remedy(subject: &str) -> String {
-    format!("run `highwater schema config set --subject '{subject}' validateNewSchemas=false`")
+    format!("run `highwater schema config set {} validateNewSchemas=false`", quoting::option("--subject", subject))
 }
 
 /// Lists the subject's versions that differ from `wanted` at most in blanks, comments, the order of keys and the
@@ -61,4 +62,18 @@ pub(crate) fn check_plausible(view: &View, subject: &str, content: &Content, rea
         Format::Avro | Format::Json => serde_json::from_str::<serde::de::IgnoredAny>(&compact).is_ok(),
     };
     if is_plausible { Ok(()) } else { Err(reason.clone()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_stays_one_word_of_the_advised_command() {
+        for subject in ["orders-value", "o'; touch x; 'k", "two words"] {
+            let words = quoting::split(remedy(subject).split('`').nth(1).unwrap()).unwrap();
+            assert_eq!(words[4..], ["--subject", subject, "validateNewSchemas=false"]);
+        }
+        assert!(remedy("-x").contains(" --subject=-x "));
+    }
 }

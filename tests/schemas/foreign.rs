@@ -177,6 +177,17 @@ fn a_subject_keeps_the_liberties_of_its_copied_versions_but_takes_no_fresh_typo(
 }
 
 #[test]
+fn a_copied_schema_in_any_spelling_keeps_its_id_for_another_topic() {
+    let api = Api::start("schemas-spellings", 1, &[]);
+    let copied = avro(r#"{"fields": [{"name": "id", "type": "int"}], "name": "R", "type": "record"}"#);
+    import(&api, vec![version("orders", 1, 4, &copied)]);
+    api.registers("returns", copied.clone(), 4);
+    api.registers("refunds", avro(r#"{"type":"record","name":"R","fields":[{"name":"id","type":"int"}]}"#), 4);
+    api.gives("POST /subjects/returns/versions", copied.clone(), json!({ "id": 4, "version": 1 }));
+    api.gives("POST /subjects/refunds", copied, json!({ "id": 4, "version": 1 }));
+}
+
+#[test]
 fn a_large_schema_is_copied_and_evolves_on_every_node() {
     let (api, large) = (Api::start("schemas-large", 3, &[]), noisy(2_200_000, &[]));
     let user =
