@@ -9,6 +9,7 @@ use highwater::records::control::{self, Marker, Outcome};
 use highwater::records::inspect::{RecordRules, inspect};
 use highwater::records::record::Records;
 use highwater::records::retain::{Retained, retain};
+use highwater::records::scan::KeyMemory;
 use highwater::records::validate::ValidBatches;
 
 const DECOMPRESSED_MAX: usize = 1 << 16;
@@ -22,7 +23,7 @@ pub fn run(input: &[u8]) {
     if let Ok(copied) = ValidBatches::from_leader(bytes.clone()) {
         for (_, batch) in copied.each() {
             drop(control::decode_batch(&batch, DECOMPRESSED_MAX));
-            drop(retain(&batch, DECOMPRESSED_MAX, Some(5_000), |record| record.is_tombstone));
+            drop(retain(&batch, DECOMPRESSED_MAX, KeyMemory::Awaited, Some(5_000), |record| record.is_tombstone));
         }
     }
     if let Ok(produced) = ValidBatches::from_client(bytes)
@@ -40,7 +41,8 @@ fn check_accepted(produced: &ValidBatches) {
     let mut keys = keys_of(&stored(produced));
     let recoded = produced.recompressed(Compression::Snappy, None, DECOMPRESSED_MAX).expect("the batch can be recoded");
     assert_eq!(keys_of(&stored(&recoded)), keys);
-    let compacted = retain(&stored(produced), DECOMPRESSED_MAX, Some(5_000), |record| record.key.is_some());
+    let compacted =
+        retain(&stored(produced), DECOMPRESSED_MAX, KeyMemory::Awaited, Some(5_000), |record| record.key.is_some());
     if let Retained::Changed(rest) = compacted.expect("the batch can be compacted") {
         keys.retain(Option::is_some);
         assert_eq!(keys_of(&rest), keys);

@@ -7,7 +7,7 @@ use super::batch::{BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TRANSACTIO
 use super::builder::assemble;
 use super::encoder::Encoder;
 use super::error::RecordError;
-use super::scan::{RecordHead, Sink, copy, scan};
+use super::scan::{KeyMemory, RecordHead, Sink, copy, scan};
 use super::varint;
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -34,6 +34,7 @@ pub enum Retained {
 pub fn retain(
     batch: &[u8],
     decompressed_max: usize,
+    memory: KeyMemory,
     horizon_ms: Option<i64>,
     mut keeps: impl FnMut(&RecordHead<'_>) -> bool,
 ) -> Result<Retained, RecordError> {
@@ -44,7 +45,7 @@ pub fn retain(
     let mut horizon_ms = horizon_ms.filter(|_| !header.has_delete_horizon());
     let mut stays = Vec::new();
     let (mut count, mut bytes, mut newest_ms, mut has_tombstone) = (0, 0, i64::MIN, false);
-    scan(batch, decompressed_max, |record| {
+    scan(batch, decompressed_max, memory, |record| {
         let is_kept = keeps(record);
         stays.push(is_kept);
         if is_kept {
@@ -71,7 +72,7 @@ pub fn retain(
     }
     let mut encoder = Encoder::new(header.compression()?, bytes)?;
     let (mut stays, mut start) = (stays.into_iter(), BytesMut::new());
-    copy(batch, decompressed_max, &mut encoder, |record, encoder| {
+    copy(batch, decompressed_max, memory, &mut encoder, |record, encoder| {
         if stays.next() != Some(true) {
             return Ok(false);
         }
@@ -134,7 +135,7 @@ mod tests {
     }
 
     fn changed(batch: &[u8], horizon_ms: Option<i64>, keeps: impl Fn(i64) -> bool) -> Bytes {
-        match retain(batch, MAX, horizon_ms, |record| keeps(record.offset.0)).unwrap() {
+        match retain(batch, MAX, KeyMemory::Awaited, horizon_ms, |record| keeps(record.offset.0)).unwrap() {
             Retained::Changed(bytes) => bytes,
             other => panic!("{other:?}"),
         }
@@ -172,7 +173,7 @@ mod tests {
     fn a_horizon_is_set_once_and_only_for_tombstones() {
         let batch = ten(Compression::None);
         let keep = |horizon_ms, keeps: fn(i64) -> bool, batch: &[u8]| {
-            retain(batch, MAX, horizon_ms, |record| keeps(record.offset.0)).unwrap()
+            retain(batch, MAX, KeyMemory::Awaited, horizon_ms, |record| keeps(record.offset.0)).unwrap()
         };
         assert_eq!(keep(None, |_| true, &batch), Retained::Unchanged);
         assert_eq!(keep(Some(HORIZON_MS), |_| false, &batch), Retained::Nothing);
@@ -212,7 +213,7 @@ mod tests {
             assert_eq!((new.leader_epoch, new.producer_id, new.last_sequence()), (LeaderEpoch(7), ProducerId(5), 49));
             assert_eq!((new.max_timestamp_ms, new.delete_horizon_ms()), (5_000, None));
             assert_eq!(read(&empty), Vec::<String>::new());
-            assert_eq!(retain(&empty, MAX, Some(1), |_| true).unwrap(), Retained::Nothing);
+            assert_eq!(retain(&empty, MAX, KeyMemory::Awaited, Some(1), |_| true).unwrap(), Retained::Nothing);
         }
     }
 
@@ -224,7 +225,8 @@ mod tests {
             builder.append(1, Some(b"gone"), Some(b"v"), &[]);
             builder.append(2, Some(&value[..100_000]), Some(&value), &[]);
             builder.append(3, Some(b"k"), Some(&value), &[]);
-            let retained = retain(&builder.build().unwrap(), usize::MAX, None, |record| record.offset.0 > 0);
+            let retained =
+                retain(&builder.build().unwrap(), usize::MAX, KeyMemory::Awaited, None, |record| record.offset.0 > 0);
             let Ok(Retained::Changed(rest)) = retained else { panic!("{codec}: {retained:?}") };
             let records = Records::open(&rest, usize::MAX).unwrap();
             let summary =
@@ -237,9 +239,9 @@ mod tests {
     #[test]
     fn a_record_that_cannot_be_read_is_an_error() {
         let batch = ten(Compression::Zstd);
-        assert_eq!(retain(&batch, 100, None, |_| true), Err(RecordError::TooLarge(100)));
+        assert_eq!(retain(&batch, 100, KeyMemory::Awaited, None, |_| true), Err(RecordError::TooLarge(100)));
         let mut cut = ten(Compression::None).to_vec();
         cut[61] = 1;
-        assert!(retain(&cut, MAX, None, |_| true).is_err());
+        assert!(retain(&cut, MAX, KeyMemory::Awaited, None, |_| true).is_err());
     }
 }

@@ -5,6 +5,7 @@ use super::batch::{BatchHeader, TimestampType};
 use super::compression::Compression;
 use super::decoder::Scratch;
 use super::error::RecordError;
+use super::leased::{Memory, StreamLease, USUAL_RECORD_BYTES};
 use super::source::{Decompressed, Source};
 use super::varint::{take_int, take_long};
 use highwater_ids::{LeaderEpoch, Offset};
@@ -28,14 +29,28 @@ pub struct RecordHead<'a> {
     pub(super) rest_bytes: usize,
 }
 
+/// The way in which the decoder and the current key count against the node's budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyMemory {
+    /// The thread waits for a lease that grows with the keys. It must hold no other memory for decoding.
+    Awaited,
+    /// The caller has leased the decoder. An unusually large key is then [`RecordError::TooLarge`].
+    Leased,
+}
+
 /// Takes bytes piece by piece.
 pub(super) trait Sink {
     fn put(&mut self, bytes: &[u8]) -> Result<(), RecordError>;
 }
 
 /// Passes each record of one whole batch to `visit`. Decompresses at most `decompressed_max` bytes.
-pub fn scan(batch: &[u8], decompressed_max: usize, mut visit: impl FnMut(&RecordHead<'_>)) -> Result<(), RecordError> {
-    copy(batch, decompressed_max, &mut Nowhere, |record, _| {
+pub fn scan(
+    batch: &[u8],
+    decompressed_max: usize,
+    memory: KeyMemory,
+    mut visit: impl FnMut(&RecordHead<'_>),
+) -> Result<(), RecordError> {
+    copy(batch, decompressed_max, memory, &mut Nowhere, |record, _| {
         visit(record);
         Ok(false)
     })
@@ -53,17 +68,23 @@ impl Sink for Nowhere {
 pub(super) fn copy<S: Sink>(
     batch: &[u8],
     decompressed_max: usize,
+    memory: KeyMemory,
     sink: &mut S,
     mut begin: impl FnMut(&RecordHead<'_>, &mut S) -> Result<bool, RecordError>,
 ) -> Result<(), RecordError> {
     let header = BatchHeader::parse(batch)?;
     let mut body = header.body_of(batch)?;
+    let is_compressed = header.compression()? != Compression::None;
+    let mut lease = (is_compressed && memory == KeyMemory::Awaited).then(|| StreamLease::new(batch, Memory::Awaited));
     let mut walk = |source: &mut dyn Source| {
         let mut next = header.base_offset;
         for index in 0..header.record_count {
             let malformed =
                 || RecordError::Malformed(format!("record {index} of {} is malformed", header.record_count));
             let start = Start::parse(source.peek(START_BYTES_MAX)?).ok_or_else(malformed)?;
+            if is_compressed && start.key_end() > USUAL_RECORD_BYTES {
+                lease.as_mut().ok_or(RecordError::TooLarge(USUAL_RECORD_BYTES))?.grow(start.key_end());
+            }
             let bytes = source.peek(start.key_end() + INT_BYTES_MAX)?;
             // Offsets rise, even where compaction removed records.
             let record = start.head(bytes, &header).filter(|record| record.offset >= next).ok_or_else(malformed)?;
@@ -158,5 +179,26 @@ impl Start {
             timestamp_delta: self.timestamp_delta,
             rest_bytes: self.size - self.rest_at,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::builder::BatchBuilder;
+    use highwater_budget::{Share, pool};
+
+    #[test]
+    fn a_large_key_is_leased_before_it_is_read_or_else_refused() {
+        const KEY_BYTES: usize = 100 << 20;
+        let mut builder = BatchBuilder::new().compression(Compression::Zstd);
+        builder.append(0, Some(&vec![0; KEY_BYTES]), None, &[]);
+        let (batch, mut seen) = (builder.build().unwrap(), Vec::new());
+        let mut visit = |record: &RecordHead<'_>| {
+            seen.push((record.key.map(<[u8]>::len), pool(Share::Decoding).used() > KEY_BYTES));
+        };
+        assert_eq!(scan(&batch, usize::MAX, KeyMemory::Awaited, &mut visit), Ok(()));
+        assert_eq!(scan(&batch, usize::MAX, KeyMemory::Leased, &mut visit), Err(RecordError::TooLarge(64 << 10)));
+        assert_eq!(seen, [(Some(KEY_BYTES), true)]);
     }
 }

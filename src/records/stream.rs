@@ -10,28 +10,14 @@ use super::batch::BatchHeader;
 use super::compression::Compression;
 use super::decoder::Scratch;
 use super::error::RecordError;
-use super::leased;
+use super::leased::StreamLease;
 use super::record::Record;
 use super::scan::{START_BYTES_MAX, Start};
 use super::source::{Decompressed, Source};
-use highwater_budget::{Lease, Piece, Share, pool};
+use highwater_budget::Piece;
 use highwater_ids::Offset;
 
-/// A record is in memory twice, because most readers copy it.
-const RECORD_COPIES: usize = 2;
-/// The first lease covers a record of this size.
-const USUAL_RECORD_BYTES: usize = 64 << 10;
-
-/// The way in which decompressed bytes count against the node's budget.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Memory {
-    /// The thread waits for its lease. It must hold no other memory for decoding.
-    Awaited,
-    /// The lease is taken at once, for a caller that has waited for its turn already.
-    Charged,
-    /// No lease is taken, and a record may have any size. This is for commands, and for a caller whose lease covers it.
-    Uncounted,
-}
+pub use super::leased::Memory;
 
 /// Lets `work` read the records of one whole batch.
 pub fn read<T, E: From<RecordError>>(
@@ -109,7 +95,13 @@ impl<'a> RecordStream<'a> {
     pub fn record(&mut self) -> Result<Record<'_>, RecordError> {
         let place = self.current.expect("the stream stands at a record");
         if let Some(lease) = &mut self.lease {
-            lease.cover(place)?;
+            let RecordPlace { offset, bytes, .. } = place;
+            // This is twice as much as the node takes from a producer.
+            if bytes > Piece::OpenedRecord.bytes_max() {
+                let node_bytes = Piece::OpenedRecord.node_bytes_for(bytes);
+                return Err(RecordError::TooLargeForNode { offset, bytes, node_bytes });
+            }
+            lease.grow(bytes);
         }
         let bytes = self.source.peek(place.bytes)?;
         Record::parse(&self.header, bytes).ok_or_else(|| malformed(&self.header, self.reached))
@@ -118,46 +110,6 @@ impl<'a> RecordStream<'a> {
 
 fn malformed(header: &BatchHeader, reached: i32) -> RecordError {
     RecordError::Malformed(format!("record {} of {} is malformed", reached - 1, header.record_count))
-}
-
-/// The memory of the decoder, and of the largest record so far.
-struct StreamLease {
-    lease: Lease,
-    decoder_bytes: usize,
-    memory: Memory,
-}
-
-impl StreamLease {
-    fn new(batch: &[u8], memory: Memory) -> StreamLease {
-        let (lease, decoder_bytes) = (pool(Share::Decoding).charge(0), leased::scan_bytes(batch));
-        let mut new = StreamLease { lease, decoder_bytes, memory };
-        new.grow(USUAL_RECORD_BYTES);
-        new
-    }
-
-    fn cover(&mut self, RecordPlace { offset, bytes, .. }: RecordPlace) -> Result<(), RecordError> {
-        // This is twice as much as the node takes from a producer.
-        if bytes > Piece::OpenedRecord.bytes_max() {
-            let node_bytes = Piece::OpenedRecord.node_bytes_for(bytes);
-            return Err(RecordError::TooLargeForNode { offset, bytes, node_bytes });
-        }
-        self.grow(bytes);
-        Ok(())
-    }
-
-    fn grow(&mut self, record_bytes: usize) {
-        let bytes = self.decoder_bytes + RECORD_COPIES * record_bytes;
-        if bytes <= self.lease.bytes() {
-            return;
-        }
-        if self.memory == Memory::Awaited {
-            // Readers that kept their leases while they wait could wait for each other.
-            self.lease.resize(0);
-            self.lease = pool(Share::Decoding).lease_blocking(bytes);
-        } else {
-            self.lease.resize(bytes);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use highwater_platform::{clock, threads};
 use highwater_records::batch::{self, BatchAt};
 use highwater_records::leased;
 use highwater_records::retain::{Retained, retain};
+use highwater_records::scan::KeyMemory;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -138,7 +139,9 @@ fn cut(batches: &[u8], acquired: &[Acquired]) -> Bytes {
     let mut sent = Vec::new();
     for found in batch::batches(batches).map_while(Result::ok) {
         let (whole, is_cut) = (found.of(batches), is_sparse(&found, acquired) && is_intact(&found, batches));
-        match is_cut.then(|| retain(whole, CUT_DECOMPRESSED_BYTES_MAX, None, |record| is_acquired(record.offset))) {
+        match is_cut.then(|| {
+            retain(whole, CUT_DECOMPRESSED_BYTES_MAX, KeyMemory::Leased, None, |record| is_acquired(record.offset))
+        }) {
             Some(Ok(Retained::Changed(rest))) => sent.extend_from_slice(&rest),
             _ => sent.extend_from_slice(whole),
         }

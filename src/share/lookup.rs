@@ -7,9 +7,8 @@ use highwater_log::partition::reader::{Chunk, Remaining};
 use highwater_platform::log_limit::LogLimit;
 use highwater_records::batch::{self, BatchAt, BatchHeader};
 use highwater_records::error::RecordError;
-use highwater_records::leased;
 use highwater_records::record::Record;
-use highwater_records::scan::{RecordHead, scan};
+use highwater_records::scan::{KeyMemory, RecordHead, scan};
 use highwater_records::stream::{self, Memory};
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
@@ -175,8 +174,7 @@ pub(crate) fn for_each_head(
         let piece = Piece::read(source, first, LOOKUP_BYTES, false)?;
         for found in piece.batches.iter().filter(|found| !found.header.is_control()) {
             if offsets.peek().is_some_and(|wanted| *wanted < found.header.end_offset()) {
-                let _memory = leased::for_scan(found.of(&piece.bytes));
-                let scanned = scan(found.of(&piece.bytes), usize::MAX, |record| {
+                let scanned = scan(found.of(&piece.bytes), usize::MAX, KeyMemory::Awaited, |record| {
                     while let Some(wanted) = offsets.next_if(|wanted| *wanted <= record.offset) {
                         visit(wanted, Some(record).filter(|record| record.offset == wanted));
                     }

@@ -10,8 +10,7 @@ use highwater_ids::*;
 use highwater_log::partition::reader::Chunk;
 use highwater_records::batch::{self, BatchAt};
 use highwater_records::error::RecordError;
-use highwater_records::leased;
-use highwater_records::scan::scan;
+use highwater_records::scan::{KeyMemory, scan};
 use std::ops::Range;
 
 /// A window ends after this many keys, however well its batches are compressed.
@@ -48,8 +47,9 @@ impl Window {
                 if header.has_all_records() {
                     window.push(header.base_offset..header.end_offset(), &found);
                 } else if may_block {
-                    let _memory = leased::for_scan(found.of(&chunk.bytes));
-                    scan(found.of(&chunk.bytes), usize::MAX, |it| window.push(it.offset..it.offset + 1, &found))?;
+                    scan(found.of(&chunk.bytes), usize::MAX, KeyMemory::Awaited, |it| {
+                        window.push(it.offset..it.offset + 1, &found)
+                    })?;
                 } else {
                     break;
                 }
@@ -66,8 +66,7 @@ impl Window {
             if of_batch[0].offsets.start >= offsets.end {
                 break;
             }
-            let _memory = leased::for_scan(&self.bytes[of_batch[0].batch.clone()]);
-            scan(&self.bytes[of_batch[0].batch.clone()], usize::MAX, |record| {
+            scan(&self.bytes[of_batch[0].batch.clone()], usize::MAX, KeyMemory::Awaited, |record| {
                 if keys.len() == KEYS_MAX {
                     offsets.end = offsets.end.min(record.offset);
                 } else if let Some(key) = record.key.filter(|_| offsets.contains(&record.offset)) {

@@ -160,7 +160,10 @@ mod tests {
             assert_eq!((bytes.len(), header.end_offset()), (size, Offset(5)));
             assert!(header.is_empty() && is_blank(&header));
             assert_eq!(Records::open(&bytes, 0).unwrap().iter().count(), 0);
-            assert_eq!(retain(&bytes, 0, None, |_| true).unwrap(), Retained::Nothing);
+            assert_eq!(
+                retain(&bytes, 0, highwater_records::scan::KeyMemory::Awaited, None, |_| true).unwrap(),
+                Retained::Nothing
+            );
             ValidBatches::from_leader(bytes).unwrap();
         }
     }

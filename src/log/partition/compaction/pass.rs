@@ -25,8 +25,7 @@ use crate::segment::{SEGMENT_BYTES_MAX, Segment};
 use highwater_ids::{Offset, ProducerEpoch, ProducerId};
 use highwater_platform::disk;
 use highwater_records::batch::BatchHeader;
-use highwater_records::leased;
-use highwater_records::scan::scan;
+use highwater_records::scan::{KeyMemory, scan};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
@@ -261,11 +260,10 @@ pub(super) fn note_keys(newest: &mut KeyMap, header: &BatchHeader, batch: &[u8],
     if header.end_offset() <= from {
         return None;
     }
-    let _memory = leased::for_scan(batch);
     // A batch that cannot be read whole stays as it is, and replaces nothing.
-    scan(batch, ANY_SIZE, |_| {}).ok()?;
+    scan(batch, ANY_SIZE, KeyMemory::Awaited, |_| {}).ok()?;
     let mut full_at = None;
-    let noted = scan(batch, ANY_SIZE, |record| {
+    let noted = scan(batch, ANY_SIZE, KeyMemory::Awaited, |record| {
         if full_at.is_none() && record.offset >= from && record.key.is_some_and(|key| !newest.note(key, record.offset))
         {
             full_at = Some(record.offset);

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use highwater_ids::{Offset, ProducerId};
 use highwater_records::batch::BatchHeader;
 use highwater_records::error::RecordError;
-use highwater_records::leased;
 use highwater_records::retain::{Retained, retain, without_records};
-use highwater_records::scan::RecordHead;
+use highwater_records::scan::{KeyMemory, RecordHead};
 use std::collections::HashSet;
 
 /// Compaction reads a batch of any size, piece by piece. Only the leader limits how far a batch may expand.
@@ -147,7 +146,13 @@ impl Survivors {
         // A consumer may have read the transaction's records just before they were removed. It gets time for the marker.
         let Some(horizon_ms) = header.delete_horizon_ms() else {
             self.note_lone_marker(header);
-            return match retain(batch, ANY_SIZE, Some(now_ms.saturating_add(delete_retention_ms)), |_| true) {
+            return match retain(
+                batch,
+                ANY_SIZE,
+                KeyMemory::Awaited,
+                Some(now_ms.saturating_add(delete_retention_ms)),
+                |_| true,
+            ) {
                 Ok(Retained::Changed(bytes)) => Fate::Rewritten(bytes),
                 Ok(Retained::Unchanged | Retained::Nothing) | Err(_) => Fate::Stays,
             };
@@ -182,8 +187,7 @@ impl Survivors {
         let removes_tombstones = is_over && !is_needed;
         let (mut has_removed_tombstone, mut has_tombstone) = (false, false);
         let bytes_max = if header.base_offset < self.rules.unverified_end { SKIPPED_ABOVE_BYTES } else { ANY_SIZE };
-        let _memory = leased::for_scan(batch);
-        let retained = retain(batch, bytes_max, horizon_ms, |record| {
+        let retained = retain(batch, bytes_max, KeyMemory::Awaited, horizon_ms, |record| {
             let survives = self.survives(record, removes_tombstones);
             has_removed_tombstone |= removes_tombstones && !survives && record.is_tombstone;
             has_tombstone |= survives && record.is_tombstone;

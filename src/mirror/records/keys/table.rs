@@ -2,8 +2,7 @@
 
 use highwater_ids::{Offset, ProducerId};
 use highwater_records::error::RecordError;
-use highwater_records::leased;
-use highwater_records::scan::scan;
+use highwater_records::scan::{KeyMemory, scan};
 use highwater_records::validate::ValidBatches;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hasher};
@@ -73,8 +72,7 @@ impl KeyTable {
             if header.is_control() {
                 aborting.remove(&header.producer_id);
             } else if !is_aborted && !header.is_empty() {
-                let _memory = leased::for_scan(batch.of(&read.bytes));
-                scan(batch.of(&read.bytes), usize::MAX, |record| {
+                scan(batch.of(&read.bytes), usize::MAX, KeyMemory::Awaited, |record| {
                     if let Some(key) = record.key {
                         self.note(side, key, record.offset, record.is_tombstone);
                     }
