@@ -304,7 +304,7 @@ fn find(view: &View, subject: &str, candidate: &Candidate, shown: Shown) -> Outc
     let Candidate { content, parsed, normalizes, .. } = candidate;
     let found = find_by_text(view, subject, candidate, shown)?;
     let (None, Ok(parsed)) = (&found, parsed) else { return Ok(found) };
-    let versions = meaning::candidates(view, subject, *normalizes, shown);
+    let versions = meaning::candidates(view, subject, *normalizes || parsed.has_new_syntax(), shown);
     let Some(wanted) = versions.first().and_then(|_| parsed.meaning()) else { return Ok(None) };
     first_with_contract(view, content, versions, &|found| {
         meaning::is_alike(view, found, (content, &wanted), *normalizes)

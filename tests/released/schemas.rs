@@ -133,6 +133,11 @@ fn an_import_beside_the_last_release_stores_only_what_that_can_read() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut nodes = FixedNodes::in_network(91, LAST_RELEASE.as_ref(), folder.path(), Format::Four);
     nodes.start_all();
+    let edition = |kind: &str| format!(r#"edition = "2023"; package p; message A {{ {kind} next = 1; }}"#);
+    let copy = serde_json::json!({
+        "subject": "edition", "version": 1, "id": 3, "schemaType": "PROTOBUF", "schema": edition("A"),
+    });
+    cli(&nodes, &format!("schema import {}", foreign::serve(vec![copy])));
     nodes.binary = HIGHWATER.into();
     let upgrade = |nodes: &mut FixedNodes, node| {
         nodes.stop(node);
@@ -161,4 +166,5 @@ fn an_import_beside_the_last_release_stores_only_what_that_can_read() {
     cli(&nodes, "cluster upgrade finalize");
     assert!(cli(&nodes, &format!("schema import {url}")).stdout().contains("copied 1 version"));
     wait_served(&nodes, 2, 5_000_000);
+    assert_eq!(register(&nodes, "edition --format protobuf", &edition(".p.A")), 3, "the spelling of a descriptor");
 }
