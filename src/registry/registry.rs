@@ -29,6 +29,8 @@ use tokio::sync::Semaphore;
 
 /// The time for one change, with all its attempts.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A command that is sent without time to wait for it has an unknown outcome. A second long plan may leave none.
+const COMMAND_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// The longest wait for the newest metadata, before a read makes do with this node's.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 const CONFLICT_PAUSES: Backoff = Backoff::from_millis(1, 50);
@@ -260,7 +262,10 @@ impl Registry {
     /// Stops at the first change that is not done.
     async fn commit_in_turn(&self, changes: Vec<SchemasChange>, deadline: Instant) -> Outcome<Commit> {
         for change in changes {
-            match self.commit(&change, deadline.saturating_duration_since(clock::now())).await? {
+            match self
+                .commit(&change, deadline.saturating_duration_since(clock::now()).max(COMMAND_TIMEOUT_MIN))
+                .await?
+            {
                 Commit::Done => {}
                 other => return Ok(other),
             }
