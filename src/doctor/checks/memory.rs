@@ -71,7 +71,9 @@ fn of_share(memory: &MemoryFacts, share: &MemoryShare) -> Option<Finding> {
         _ => return None,
     };
     let (used, limit) = (bytes(share.used_bytes), bytes(share.limit_bytes));
-    let problem = format!("Node {} uses {used} of {limit} for {}.", memory.node, share.content);
+    // The schemas in use may take several times their share's limit.
+    let amount = if share.name == Share::SchemaCache.name() { used } else { format!("{used} of {limit}") };
+    let problem = format!("Node {} uses {amount} for {}.", memory.node, share.content);
     let known = Share::ALL.into_iter().find(|known| known.name() == share.name);
     let remedies = [
         known.and_then(|share| culprit(memory, share)),
