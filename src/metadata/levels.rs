@@ -121,8 +121,8 @@ features! {
     6 Sets "named sets of declared objects";
     /// Release 0.5 unpacks 2 MiB at most, and knows no schema that takes several commands.
     6 LargeSchemas "schemas above 2 MiB, or above 248 KiB when compressed";
-    /// A leader of release 0.5 cannot parse these or a few rare spellings, and would refuse their records.
-    6 ProtobufEditions "schemas with Protobuf editions";
+    /// A leader of release 0.5 cannot parse these, and would refuse their records.
+    6 ProtobufEditions "schemas with Protobuf editions or other new syntax";
     /// Release 0.5 would deliver nothing from such a batch on.
     6 LargeScheduledBatches "batches of schedule topics that expand beyond 64 MiB";
 }

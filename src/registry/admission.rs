@@ -10,6 +10,7 @@ use super::unparsed;
 use super::view::{Found, Shown, View};
 use highwater_budget::Piece;
 use highwater_config::schemas::NEW_BYTES_MAX;
+use highwater_metadata::levels::Feature;
 use highwater_schema::Schema;
 use highwater_schema::lapse::{Lapse, Lapses};
 use highwater_schema::source::Format;
@@ -19,11 +20,22 @@ use highwater_text::words::size;
 
 /// A version may be this many times as large as its subject's largest, if that one is above a limit.
 const GROWTH_FACTOR: usize = 2;
+const OLD_IMPORT_BYTES_MAX: usize = 8 << 20;
 
 /// Refuses a schema before it is parsed. It passes one that the subject may hold already, so that its producers work on
 /// a smaller node.
 pub(crate) fn check_look_up(view: &View, subject: &str, parsing_bytes: usize) -> Outcome<()> {
     check_memory(parsing_bytes, || parsing_bytes_held(view, subject))
+}
+
+/// Refuses more references than release 0.5 reads, while a node may return to that.
+pub(crate) fn check_references(view: &View, subject: &str, content: &Content) -> Outcome<()> {
+    let Err(waiting) = view.image.require(Feature::LargeSchemas) else { return Ok(()) };
+    let imports = view.imported(context_of(subject), &content.references).and_then(|found| view.imports(&found));
+    match imports.iter().flatten().map(|import| import.text.len()).sum::<usize>() {
+        ..=OLD_IMPORT_BYTES_MAX => Ok(()),
+        bytes => Err(ErrorKind::TooLarge.because(format!("Its references have {}, and {waiting}", size(bytes as u64)))),
+    }
 }
 
 pub(crate) fn check_size(view: &View, subject: &str, content: &Content, parsing_bytes: usize) -> Outcome<()> {

@@ -98,6 +98,7 @@ pub fn plan(view: &View, request: &Request, now_ms: i64) -> Outcome<Registration
     if candidate.parsed.as_ref().is_ok_and(Schema::has_new_syntax) {
         view.image.require(Feature::ProtobufEditions).map_err(|it| ErrorKind::Unavailable.because(it.to_string()))?;
     }
+    admission::check_references(view, subject, &candidate.content)?;
     let newest = view.versions(subject, Shown::All).next_back().map_or(0, |newest| newest.version);
     let next = newest
         .checked_add(1)

@@ -161,10 +161,20 @@ fn an_import_beside_the_last_release_stores_only_what_that_can_read() {
     let told = imported.stderr();
     assert!(!imported.ok() && told.contains("version 1 of 's2'") && told.contains("finalize"), "{told}");
     wait_served(&nodes, 1, 2_000_000);
+    let referring = String::from_iter((0..9).map(|number| {
+        register(&nodes, &format!("part{number} --format avro"), &text(1_000_000).replace('F', &format!("F{number}")));
+        format!(" -r F{number}=part{number}")
+    }));
+    let refer = |nodes: &FixedNodes| {
+        nodes.cli_with_input(&format!("schema register whole - --format avro{referring}"), r#"["F0"]"#)
+    };
+    let told = refer(&nodes).stderr();
+    assert!(told.contains("Its references have") && told.contains("finalize"), "{told}");
 
     (2..=3).for_each(|node| upgrade(&mut nodes, node));
     cli(&nodes, "cluster upgrade finalize");
     assert!(cli(&nodes, &format!("schema import {url}")).stdout().contains("copied 1 version"));
     wait_served(&nodes, 2, 5_000_000);
+    refer(&nodes).assert_ok("a schema with 9 MB of references");
     assert_eq!(register(&nodes, "edition --format protobuf", &edition(".p.A")), 3, "the spelling of a descriptor");
 }

@@ -25,6 +25,8 @@ pub(super) struct Notes {
     pub features: BTreeMap<String, Features>,
     /// The options that `protoc` leaves out of a descriptor.
     pub source_only: BTreeSet<String>,
+    /// Two fields have the same `json_name`, which release 0.5 refuses.
+    pub repeats_json_names: bool,
 }
 
 /// `dependency` names the files whose types this one may use.
@@ -151,7 +153,7 @@ impl Describer<'_> {
                 field.json_name = field.json_name.take().or_else(|| Some(json_name(field.name())));
             }
         } else {
-            separate_json_names(&mut out.field);
+            self.notes.repeats_json_names |= separate_json_names(&mut out.field);
         }
         self.extends(&scope, features, &message.extends, &mut out)?;
         Ok(out)
@@ -296,16 +298,22 @@ fn is_own_map_entry(owner: &DescriptorProto, type_name: &str) -> bool {
 }
 
 /// Proto2 allows both `a_b` and `aB`, but the linker refuses equal names in JSON. Such fields keep their own there.
-fn separate_json_names(fields: &mut [FieldDescriptorProto]) {
+/// Returns whether the equal names were written out, as a descriptor has them.
+fn separate_json_names(fields: &mut [FieldDescriptorProto]) -> bool {
     let mut counts = BTreeMap::<String, usize>::new();
     fields.iter().for_each(|field| *counts.entry(json_name(field.name())).or_default() += 1);
-    for field in fields {
-        // A descriptor writes the usual name out.
-        let usual = json_name(field.name());
-        if counts[&usual] > 1 && field.json_name.as_ref().is_none_or(|own| *own == usual) {
-            field.json_name = field.name.clone();
-        }
+    for field in fields.iter_mut().filter(|field| field.json_name.is_none() && counts[&json_name(field.name())] > 1) {
+        field.json_name = field.name.clone();
     }
+    let is_shared = |field: &FieldDescriptorProto| {
+        field.json_name() == json_name(field.name()) && counts[&json_name(field.name())] > 1
+    };
+    let mut taken = BTreeSet::new();
+    let is_written_out = fields.iter().filter(|field| is_shared(field)).any(|field| !taken.insert(field.json_name()));
+    for field in fields.iter_mut().filter(|field| is_written_out && is_shared(field)) {
+        field.json_name = field.name.clone();
+    }
+    is_written_out
 }
 
 fn typed(name: &str, number: i32, type_name: &str) -> FieldDescriptorProto {

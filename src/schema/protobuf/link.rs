@@ -70,7 +70,7 @@ pub(crate) fn link(text: &str, imports: &[Import]) -> Result<ProtobufSchema, Fla
         types,
         source_only: linker.notes.source_only,
         builtin_bytes: linker.builtin_messages * BUILTIN_MESSAGE_BYTES,
-        has_new_syntax: linker.has_new_syntax,
+        has_new_syntax: linker.has_new_syntax || linker.notes.repeats_json_names,
         file,
         linked,
     })
@@ -158,9 +158,23 @@ impl<'a> Linker<'a> {
         self.builtin_messages += self.pool.all_messages().len() - before;
         self.public.entry(name.to_string()).or_insert_with(|| file.imports_with("public ").cloned().collect());
         let linked = add_file(&mut self.pool, name, &file, &visible_files(&file, &self.public), &mut self.notes)?;
-        self.has_new_syntax |=
-            is_linked_as_proto2(&file) || options::names_url(&mut file) || has_new_extension(&linked);
+        self.has_new_syntax |= is_linked_as_proto2(&file)
+            || options::names_url(&mut file)
+            || has_new_extension(&linked)
+            || self.has_feature_type(&linked);
         Ok((file, linked))
+    }
+
+    /// Whether a field has a type from one of the built-in files that came with the editions.
+    fn has_feature_type(&self, file: &FileDescriptor) -> bool {
+        let is_new = |file: FileDescriptor| FEATURE_FILES.contains(&file.name()) && !self.given.contains(file.name());
+        let own = self.pool.all_messages().filter(|message| message.parent_file() == *file);
+        file.dependencies().any(is_new)
+            && own.flat_map(|message| Vec::from_iter(message.fields())).any(|field| match field.kind() {
+                Kind::Message(message) => is_new(message.parent_file()),
+                Kind::Enum(values) => is_new(values.parent_file()),
+                _ => false,
+            })
     }
 }
 

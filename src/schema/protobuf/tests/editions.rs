@@ -118,3 +118,9 @@ fn a_move_to_an_edition_breaks_only_if_it_changes_the_data() {
         assert_eq!([Backward, Forward].map(|direction| breaks(old, &new, direction, false)), wanted);
     }
 }
+
+#[test]
+fn a_type_from_the_files_of_features_is_new_syntax_but_their_import_is_not() {
+    let file = |kind| format!("import 'google/protobuf/cpp_features.proto'; message A {{ optional {kind} a = 1; }}");
+    assert_eq!(["int32", "pb.CppFeatures"].map(|kind| parse(&file(kind)).has_new_syntax()), [false, true]);
+}

@@ -89,5 +89,7 @@ fn a_descriptor_needs_no_reference_for_an_import_of_options() {
 #[test]
 fn fields_of_proto2_may_share_the_json_name_that_a_descriptor_writes_out() {
     let file = |option: &str| format!("message A {{ optional int32 a = 1 {option}; optional int32 a_ = 2 {option}; }}");
-    assert!(are_alike(&parse(&file("")), &parse(&file("[json_name = 'a']"))));
+    let (text, compiled) = (parse(&file("")), parse(&file("[json_name = 'a']")));
+    assert!(are_alike(&text, &compiled));
+    assert_eq!([text.has_new_syntax(), compiled.has_new_syntax()], [false, true]);
 }
