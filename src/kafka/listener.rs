@@ -38,8 +38,12 @@ use tokio::task::{JoinHandle, JoinSet};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A new connection does not count as idle for this long, because its handshake and its login wait behind many others.
 const LOGIN_GRACE: Duration = Duration::from_secs(4);
-/// The largest request on the replica listener, where all requests are small.
-const REPLICA_REQUEST_BYTES_MAX: usize = 16 << 20;
+/// The replica listener takes requests of this size on the smallest node.
+const REPLICA_REQUEST_BYTES_MIN: usize = 16 << 20;
+/// Followers could not fetch a larger record.
+const TRANSFER_BYTES_MAX: usize = 250 << 20;
+/// Space for the headers that a transfer adds to a record.
+const TRANSFER_OVERHEAD_BYTES: usize = 1 << 20;
 /// The memory of a connection with a small request, without and with TLS.
 const PLAIN_CONNECTION_BYTES: usize = 12 << 10;
 const TLS_CONNECTION_BYTES: usize = 24 << 10;
@@ -61,8 +65,11 @@ pub async fn serve(
     let idle = kafka.get(CONNECTIONS_MAX_IDLE);
     let affordable = || SOCKET_REQUEST_MAX_BYTES.default().min(Piece::Message.bytes_max());
     let size_max = kafka.explicit(SOCKET_REQUEST_MAX_BYTES).unwrap_or_else(affordable);
+    // A dead letter or a due record arrives uncompressed, and its partition waits until it is taken.
+    let transfer_max =
+        size_max.max(Piece::OpenedRecord.bytes_max()).clamp(REPLICA_REQUEST_BYTES_MIN, TRANSFER_BYTES_MAX);
     let frames = FrameLimits {
-        size_max: if is_replica { REPLICA_REQUEST_BYTES_MAX } else { size_max },
+        size_max: if is_replica { transfer_max + TRANSFER_OVERHEAD_BYTES } else { size_max },
         frame_deadline: kafka.get(REQUEST_RECEIVE_TIMEOUT),
         idle: (!is_replica).then_some(idle),
     };

@@ -32,7 +32,8 @@ pub fn large_batch(first_ms: i64) -> Bytes {
 }
 
 fn produce(cluster: &Cluster, topic: &str, batch: &Bytes) {
-    let response = Connection::open(&cluster.bootstrap()).call(9, &produce_request(topic, batch.clone()));
+    let first_node = format!("127.0.0.1:{}", cluster.kafka_port(1));
+    let response = Connection::open(&first_node).call(9, &produce_request(topic, batch.clone()));
     let row = &response.responses[0].partition_responses[0];
     assert_eq!(row.error_code, 0, "{topic}: {:?}", row.error_message);
 }
@@ -162,4 +163,27 @@ fn a_record_that_a_small_node_cannot_hold_is_named_and_hides_no_other() {
     let log = cluster.log(1);
     let line = log.lines().find(|line| line.contains("dead letters get no copies")).expect("a warning");
     assert!(line.contains("max.message.bytes") && line.contains("first_offset=1"), "{line}");
+}
+
+#[test]
+fn a_record_of_17_mb_is_delivered_and_gets_its_letter_on_another_node() {
+    let cluster = Cluster::start("large-transfer", 2, &[&SETTINGS[..], &[LARGE_NODE]].concat());
+    for (topic, node, config) in [
+        ("jobs", 2, "retention.ms=-1"),
+        ("later", 1, "highwater.schedule.target=jobs"),
+        ("dlq.jobs", 1, ACCEPTS_LETTERS),
+    ] {
+        cluster.create_topic(topic, 1, 1, &["max.message.bytes=20000000", config]);
+        run(&cluster, &format!("highwater topic reassign {topic} --replicas {node}"));
+    }
+    let bytes_in =
+        |topic| run(&cluster, &format!("timeout 90 highwater consume {topic} --from-beginning --max 1 | wc -c"));
+    let mut batch = BatchBuilder::new();
+    batch.append(wall_ms(), None, Some(&vec![b'x'; 17_000_000]), &[]);
+    cluster.wait_served("later");
+    produce(&cluster, "later", &batch.build().unwrap());
+    assert_eq!(bytes_in("jobs").trim(), "17000001");
+    configure(&cluster, "workers", &format!("errors.deadletterqueue.topic.name=dlq.jobs {COPY}"));
+    run(&cluster, "timeout 90 highwater consume jobs --share workers --max 1 --ack reject >/dev/null");
+    assert_eq!(bytes_in("dlq.jobs").trim(), "17000001");
 }
