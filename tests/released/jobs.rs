@@ -167,7 +167,11 @@ fn a_schedule_takes_no_batch_that_the_last_release_cannot_read_before_the_upgrad
     create(&nodes, "due", 1, &[]);
     create(&nodes, "later", 1, &["highwater.schedule.target=due", "highwater.schedule.paused=true", LARGE_MESSAGES]);
     nodes.binary = HIGHWATER.into();
-    for node in 1..=3 {
+    for node in [3, 2, 1] {
+        if node == 1 {
+            let refused = nodes.cli(&["cluster", "upgrade", "finalize"]);
+            assert!(!refused.ok() && refused.stderr().contains("upgrade"), "{}", refused.stdout());
+        }
         nodes.stop(node);
         nodes.start(node);
         nodes.wait_whole();

@@ -10,6 +10,8 @@ use highwater_text::words;
 
 const OLD_NODE: &str = "this node runs a release before 0.5, so the upgrade is not finalized; upgrade the node, or ask \
                         another one with --admin";
+const FORMER_NODE: &str = "the upgrade is not finalized, because the node that responded runs the former release; \
+                           upgrade all nodes first";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Upgrade {
@@ -26,6 +28,9 @@ pub(crate) async fn run(upgrade: Upgrade, access: &ClusterAccess, format: Format
         Upgrade::Finalize => client.finalize(FinalizeUpgradeRequest {}).await,
     };
     let status = status.map_err(|status| call_error_or_upgrade(status, OLD_NODE))?.into_inner();
+    // A node of the former release knows no higher level, and so takes its own for the end of the upgrade.
+    let has_newer_node = status.nodes.iter().any(|node| node.newest_level > Some(status.level));
+    anyhow::ensure!(!has_newer_node || matches!(upgrade, Upgrade::Status), FORMER_NODE);
     match (format, upgrade) {
         (Format::Json, _) => output::json(&json::of(&status)),
         (Format::Table, Upgrade::Status) => describe(&status).iter().try_for_each(output::line),
