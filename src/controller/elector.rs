@@ -207,9 +207,6 @@ mod tests {
     use super::*;
     use highwater_config::broker::BrokerConfigs;
     use highwater_config::node::{ListenerConfig, NodeConfig};
-    use highwater_metadata::quorum::{Quorum, QuorumConfig};
-    use highwater_metadata::raft::types::RaftNodeId;
-    use highwater_platform::random;
     use std::collections::BTreeMap;
     use std::sync::Arc;
     use std::time::Duration;
@@ -231,18 +228,7 @@ mod tests {
     #[tokio::test]
     async fn a_controller_that_led_before_its_task_started_acts_too() {
         let folder = tempfile::tempdir().unwrap();
-        let me = RaftNodeId { node: BrokerId(1), directory: DirectoryId(random::uuid()) };
-        let free_space = highwater_platform::disk::free_space::FreeSpace::of(folder.path());
-        let config = QuorumConfig {
-            dir: folder.path().join("metadata"),
-            me,
-            cluster_id: None,
-            free_space,
-            connector: Default::default(),
-        };
-        let (quorum, _service) = Quorum::start(config).await.unwrap();
-        quorum.initialize(ClusterId(random::uuid()), BTreeMap::from([(me, "127.0.0.1:1".to_string())])).await.unwrap();
-        tokio::time::timeout(LONG, quorum.leadership().wait_for(|l| l.is_controller)).await.unwrap().unwrap();
+        let quorum = crate::testing::lone_controller(folder.path()).await;
 
         let given = BTreeMap::from([("min.insync.replicas".to_string(), "1".to_string())]);
         let listener =

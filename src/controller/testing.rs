@@ -1,11 +1,16 @@
-//! Images for this room's tests.
+//! Images and a quorum for the tests of this crate.
 
 use highwater_ids::*;
 use highwater_metadata::command::{BrokerRegistration, Endpoint};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
 use highwater_metadata::image::topics::{Partition, Topic};
+use highwater_metadata::quorum::{Quorum, QuorumConfig};
+use highwater_metadata::raft::types::RaftNodeId;
+use highwater_platform::disk::free_space::FreeSpace;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use uuid::Uuid;
 
 /// A registered, unfenced broker: epoch 10 + id, incarnation and directory from its id, cluster port 9093.
@@ -75,4 +80,16 @@ pub(crate) fn topic(image: &mut Image, name: &str, id: u128, partitions: &[&[i32
 pub(crate) fn edit(image: &mut Image, id: TopicPartition, change: impl FnOnce(&mut Partition)) {
     let topic = Arc::make_mut(image.topics.get_mut(&id.topic).unwrap());
     change(topic.partitions.get_mut(usize::try_from(id.partition).unwrap()).unwrap());
+}
+
+/// Starts a quorum of node 1 alone, and waits until that node leads.
+pub(crate) async fn lone_controller(directory: &Path) -> Quorum {
+    let me = RaftNodeId { node: BrokerId(1), directory: DirectoryId(Uuid::from_u128(1)) };
+    let (dir, free_space) = (directory.join("metadata"), FreeSpace::of(directory));
+    let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
+    let (quorum, _service) = Quorum::start(config).await.unwrap();
+    quorum.initialize(ClusterId(Uuid::max()), [(me, "127.0.0.1:1".to_string())].into()).await.unwrap();
+    let mut leadership = quorum.leadership();
+    tokio::time::timeout(Duration::from_secs(60), leadership.wait_for(|now| now.is_controller)).await.unwrap().unwrap();
+    quorum
 }

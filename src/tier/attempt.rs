@@ -4,8 +4,8 @@
 //! the large objects would fill with the small ones.
 
 use super::bucket::{Bucket, BucketError};
+use super::probe;
 use highwater_metadata::image::tiers::ObjectId;
-use highwater_platform::store::{Location, StoreErrorKind};
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -32,18 +32,11 @@ impl Attempt {
         Attempt { revision, names: Mutex::default() }
     }
 
-    /// Looks for the written objects, if the store is a directory. Call it after the last read of the probe object. An
-    /// unmount that began and ended between two such reads has left objects below the mount point.
+    /// Calls [`probe::confirm_object`] for each written object.
     pub async fn confirm_directory(&self, bucket: &Bucket) -> Result<(), BucketError> {
-        if matches!(bucket.config().store.location, Location::Directory(_)) {
-            let names = self.names.lock().clone();
-            for name in names {
-                match bucket.store().size(&name).await {
-                    Ok(_) => {}
-                    Err(error) if error.kind == StoreErrorKind::NotFound => return Err(BucketError::Vanished(name)),
-                    Err(error) => return Err(error.into()),
-                }
-            }
+        let names = self.names.lock().clone();
+        for name in names {
+            probe::confirm_object(bucket, name).await?;
         }
         Ok(())
     }

@@ -42,11 +42,27 @@ pub async fn read(store: &Store) -> Result<Option<Uuid>, StoreError> {
 /// are committed. After an unmount the same path is an empty directory that takes writes, and [`follow`] may need a
 /// whole checkpoint interval to notice.
 pub async fn confirm_directory(bucket: &Bucket, expected: Uuid) -> Result<(), BucketError> {
-    let is_directory = matches!(bucket.config().store.location, Location::Directory(_));
-    if is_directory && !expected.is_nil() && read(bucket.store()).await? != Some(expected) {
+    if is_directory(bucket) && !expected.is_nil() && read(bucket.store()).await? != Some(expected) {
         return Err(bucket.other_store());
     }
     Ok(())
+}
+
+/// Looks for a written object, if the store is a directory. Call it after [`confirm_directory`]. An unmount that has
+/// ended by then has left the object below the mount point.
+pub async fn confirm_object(bucket: &Bucket, name: String) -> Result<(), BucketError> {
+    if !is_directory(bucket) {
+        return Ok(());
+    }
+    match bucket.store().size(&name).await {
+        Ok(_) => Ok(()),
+        Err(error) if error.kind == StoreErrorKind::NotFound => Err(BucketError::Vanished(name)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn is_directory(bucket: &Bucket) -> bool {
+    matches!(bucket.config().store.location, Location::Directory(_))
 }
 
 /// Gives the store an id, unless it has one. Returns `None` if the store overwrites objects despite a conditional

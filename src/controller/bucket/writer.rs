@@ -23,6 +23,7 @@ use highwater_tier::checkpoint::schemas::SchemasObject;
 use highwater_tier::checkpoint::secrets::SealedSecrets;
 use highwater_tier::checkpoint::storage::{self, Listed};
 use highwater_tier::checkpoint::supplement::{LogEnd, MarkedGroup, OwnerContact, SavedConfigs, Supplement};
+use highwater_tier::probe;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -152,6 +153,7 @@ impl Writer {
         if !storage::create(&self.bucket, number, checkpoint.clone()).await? {
             return Err(KeeperError::NumberTaken);
         }
+        self.confirm_written(storage::name(number)).await?;
         logging::debug!(number, index = %header.index, "wrote a checkpoint");
         ownership::announce(&self.quorum, self.id, number).await?;
         self.announced += 1;
@@ -159,6 +161,13 @@ impl Writer {
         self.written = Some(Written { number, checkpoint, digest, at: clock::now() });
         listing.push(Listed { number, modified_ms: clock::wall_ms() });
         Ok(listing)
+    }
+
+    /// Fails if an object went into the directory that an unmount leaves. The bucket would lack it on its return, and
+    /// would count as an older copy if the nodes had been told of that checkpoint.
+    async fn confirm_written(&self, name: String) -> Result<(), BucketError> {
+        probe::confirm_directory(&self.bucket, self.quorum.image().tiers.bucket.store_id).await?;
+        probe::confirm_object(&self.bucket, name).await
     }
 
     /// Keeps the records that `freed` no longer has out of later checkpoints, because a full store deletes them.
@@ -182,10 +191,9 @@ impl Writer {
             *revision == image.schemas.revision && (named == Some(*object) || object.checkpoint == number)
         };
         if self.schemas.filter(is_usable).is_none() {
-            self.schemas = Some((
-                image.schemas.revision,
-                SchemasObject::write(&self.bucket, number, image.schemas.clone()).await?,
-            ));
+            let object = SchemasObject::write(&self.bucket, number, image.schemas.clone()).await?;
+            self.confirm_written(object.name()).await?;
+            self.schemas = Some((image.schemas.revision, object));
         }
         Ok(self.schemas.map(|(_, object)| object))
     }
@@ -343,3 +351,6 @@ pub fn contact(quorum: &Quorum, bucket: &Bucket) -> OwnerContact {
         checkpoint_interval_ms: u64::try_from(bucket.config().checkpoint_interval.as_millis()).unwrap_or(u64::MAX),
     }
 }
+
+#[cfg(test)]
+mod tests;
