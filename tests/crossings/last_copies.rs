@@ -143,7 +143,7 @@ fn the_plan_and_the_hold_name_all_that_is_missing_or_returns() {
         let away = directory.path().with_extension("away");
         fs::rename(directory.path(), &away).unwrap();
         let without_bucket = until_ok(&cluster, 1, "cluster recover --lost 2,3");
-        fs::rename(&away, directory.path()).unwrap();
+        crate::tier::support::remount(&away, directory.path());
         recover(&cluster);
         for words in ["MAY BE MISSING from offset 0", "one of these topics: t.", "surviving ones: deleted."] {
             assert!(plan.contains(words), "{words}: {plan}");

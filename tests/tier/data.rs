@@ -141,7 +141,7 @@ fn clients_read_seek_and_delete_across_the_border_while_the_store_comes_and_goes
     send(&producer(&cluster, ("acks", "all")), "t", 900..1_200);
     assert!(matches!(fetch(&cluster, 903), (None, 1..)), "the disk keeps what the bucket lacks");
     assert_eq!(list_offset(&cluster, 1, "t", EARLIEST), Some(0));
-    std::fs::rename(&away, &bucket).unwrap();
+    support::remount(&away, &bucket);
 
     wait_for_offset(&cluster, 1, "t", EARLIEST_LOCAL, 1_000);
     assert_eq!(numbers(&cluster, "t"), (0..300).chain(600..1_200).collect::<Vec<_>>());

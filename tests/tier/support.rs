@@ -2,7 +2,9 @@
 
 use crate::support::{Cluster, Finished, HIGHWATER, metrics, shell, wait_for};
 use serde_json::Value;
+use std::fs;
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
 pub const DEADLINE: Duration = Duration::from_secs(120);
@@ -76,4 +78,15 @@ pub fn consume(cluster: &Cluster, arguments: &str) -> Vec<u64> {
     let mut numbers: Vec<u64> = printed.lines().map(|line| line.parse().expect("a number")).collect();
     numbers.sort_unstable();
     numbers
+}
+
+/// Moves a bucket back to its path. A write that was under way when the bucket left may have recreated the directory.
+/// Such files disappear, as they do below a mount.
+pub fn remount(away: &Path, bucket: &Path) {
+    let hidden = tempfile::tempdir_in(bucket.parent().unwrap()).unwrap();
+    let mut attempts = 0..;
+    wait_for("the bucket is back", DEADLINE, || {
+        let _missing = fs::rename(bucket, hidden.path().join(attempts.next()?.to_string()));
+        fs::rename(away, bucket).ok()
+    });
 }
