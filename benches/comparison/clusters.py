@@ -1,20 +1,24 @@
 """Starts and stops clusters of three nodes on loopback, and creates their topics."""
 
 import base64
+import os
 import shutil
 import socket
 import subprocess
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import machine
+from . import machine, network, rented
+from .disks import Disk
 from .machine import ENVIRONMENT, Failure, run, wait_until
 
 NODES = (1, 2, 3)
+# Distances from a node's Kafka port, as `highwater dev` has them. Only nodes connect to these two.
+CONTROLLER_OFFSET, REPLICA_OFFSET = 1, 3
 POM = Path(__file__).resolve().parents[2] / "tests/clients/java/pom.xml"
 # The options of Kafka's own start script. Touching the heap first keeps page faults out of the measurements.
 JVM_OPTIONS = [
@@ -66,12 +70,25 @@ def fetch_kafka(java: str, version: str | None, directory: Path) -> tuple[list[s
 
 
 @dataclass
+class Hardware:
+    """The rented set-up under one cluster."""
+
+    plan: rented.Plan
+    disks: list[Disk]
+    emulator_pids: list[int]
+    # The measured figures in words, and those of them that miss the plan.
+    measured: str
+    misses: list[str]
+
+
+@dataclass
 class Cluster:
     tools: Tools
     directory: Path
     pids: list[int]
     # A properties file of Java's client, if the cluster needs TLS.
     client_config: Path | None
+    hardware: Hardware | None
 
     @property
     def bootstrap(self) -> str:
@@ -117,10 +134,10 @@ class Cluster:
 
 
 @contextmanager
-def cluster_directory(tools: Tools) -> Iterator[Path]:
+def cluster_directory(tools: Tools, parent: Path | None = None) -> Iterator[Path]:
     """Removes the directory afterwards. The nodes' logs stay, until the next cluster ends."""
     machine.check_ports_are_free([port for offset in range(5) for port in tools.ports(offset)])
-    directory = tools.directory / f"cluster-{uuid.uuid4().hex[:8]}"
+    directory = (parent or tools.directory) / f"cluster-{uuid.uuid4().hex[:8]}"
     directory.mkdir()
     try:
         yield directory
@@ -131,35 +148,52 @@ def cluster_directory(tools: Tools) -> Iterator[Path]:
 
 
 @contextmanager
-def highwater(tools: Tools, binary: Path, has_tls: bool, settings: dict | None = None) -> Iterator[Cluster]:
-    with cluster_directory(tools) as directory:
-        try:
-            run(
-                binary,
-                "dev",
-                "--detach",
-                "--nodes",
-                len(NODES),
-                "--port",
-                tools.port,
-                "--dir",
-                directory,
-                *["--secure"] * has_tls,
-                *(f"--set={name}={value}" for name, value in (settings or {}).items()),
-            )
-            pids = [int((directory / f"node-{node}/pid").read_text()) for node in NODES]
-            yield Cluster(
-                tools, directory, pids, directory / "security/clients/admin/java.properties" if has_tls else None
-            )
-        finally:
-            subprocess.run(
-                [binary, "dev", "stop", "--dir", directory], capture_output=True, env=ENVIRONMENT, check=False
-            )
+def hosting(tools: Tools, plan: rented.Plan | None) -> Iterator[tuple[Path, Hardware | None]]:
+    """Yields a cluster's directory. With a plan, this thread and all that it starts are in the rented set-up."""
+    with ExitStack() as stack:
+        if not plan:
+            yield stack.enter_context(cluster_directory(tools)), None
+            return
+        rented.check_machine(len(NODES) * plan.disk_bytes)
+        state = stack.enter_context(rented.state_directory(tools.directory))
+        node_ports = tools.ports(CONTROLLER_OFFSET) + tools.ports(REPLICA_OFFSET)
+        delay_pid = stack.enter_context(network.delayed(node_ports, plan.round_trip_ms, state))
+        directory = stack.enter_context(cluster_directory(tools, state))
+        disks = stack.enter_context(rented.mounted([directory / f"node-{node}/data" for node in NODES], state, plan))
+        verdict = rented.verify(disks, plan, (node_ports[0], tools.port))
+        yield directory, Hardware(plan, disks, [delay_pid, *(disk.emulator_pid for disk in disks)], *verdict)
 
 
 @contextmanager
-def kafka(tools: Tools, has_tls: bool, settings: dict | None = None) -> Iterator[Cluster]:
-    with cluster_directory(tools) as directory:
+def highwater(
+    tools: Tools, binary: Path, has_tls: bool, settings: dict | None = None, plan: rented.Plan | None = None
+) -> Iterator[Cluster]:
+    with hosting(tools, plan) as (directory, hardware):
+        options = ["--nodes", len(NODES), "--port", tools.port, "--dir", directory, "--parent", os.getpid()]
+        options += ["--secure"] * has_tls + [f"--set={name}={value}" for name, value in (settings or {}).items()]
+        command, log = [binary, "dev", *map(str, options), "--output", "json"], directory / "log"
+        with (
+            open(log, "wb") as errors,
+            subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=ENVIRONMENT
+            ) as dev,
+        ):
+            try:
+                if not dev.stdout.readline():
+                    raise Failure(f"{binary.name} did not start: {log.read_text().strip()[-800:]}")
+                pids = [int((directory / f"node-{node}/pid").read_text()) for node in NODES]
+                client_config = directory / "security/clients/admin/java.properties" if has_tls else None
+                yield Cluster(tools, directory, pids, client_config, hardware)
+            finally:
+                dev.terminate()
+                dev.communicate()
+
+
+@contextmanager
+def kafka(
+    tools: Tools, has_tls: bool, settings: dict | None = None, plan: rented.Plan | None = None
+) -> Iterator[Cluster]:
+    with hosting(tools, plan) as (directory, hardware):
         client_config = write_certificates(tools, directory) if has_tls else None
         cluster_id = base64.urlsafe_b64encode(b"\0" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
         servers: list[subprocess.Popen] = []
@@ -177,7 +211,8 @@ def kafka(tools: Tools, has_tls: bool, settings: dict | None = None) -> Iterator
                     properties,
                 )
             for node in NODES:
-                command = [*tools.java, *JVM_OPTIONS, "kafka.Kafka", directory / f"node-{node}/server.properties"]
+                properties = directory / f"node-{node}/server.properties"
+                command = [*machine.ENDS_WITH_PARENT, *tools.java, *JVM_OPTIONS, "kafka.Kafka", properties]
                 with open(directory / f"node-{node}/log", "wb") as log:
                     servers.append(
                         subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=ENVIRONMENT)
@@ -188,7 +223,7 @@ def kafka(tools: Tools, has_tls: bool, settings: dict | None = None) -> Iterator
 
             if not wait_until(lambda: has_ended() or all(map(listens, tools.ports())), 300) or has_ended():
                 raise Failure(f"Kafka did not start; see {tools.directory}/node-*.log")
-            cluster = Cluster(tools, directory, [server.pid for server in servers], client_config)
+            cluster = Cluster(tools, directory, [server.pid for server in servers], client_config, hardware)
             cub = directory / "cub"
             cub.symlink_to(tools.highwater)
             run(cub, "kafka-ready", *cluster.client_options("-b", "-c"), len(NODES), 120)
@@ -220,14 +255,16 @@ def write_certificates(tools: Tools, directory: Path) -> Path:
 
 def write_properties(tools: Tools, directory: Path, node: int, has_tls: bool, settings: dict) -> Path:
     port, protocol, home = tools.ports()[node - 1], "SSL" if has_tls else "PLAINTEXT", directory / f"node-{node}"
+    listeners = {"BROKER": port, "CONTROLLER": port + CONTROLLER_OFFSET, "REPLICA": port + REPLICA_OFFSET}
+    voters = zip(NODES, tools.ports(CONTROLLER_OFFSET))
     properties = {
         "process.roles": "broker,controller",
         "node.id": node,
-        "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{at}" for voter, at in zip(NODES, tools.ports(1))),
+        "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{at}" for voter, at in voters),
         "controller.listener.names": "CONTROLLER",
-        "inter.broker.listener.name": "BROKER",
-        "listeners": f"BROKER://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
-        "listener.security.protocol.map": f"BROKER:{protocol},CONTROLLER:{protocol}",
+        "inter.broker.listener.name": "REPLICA",
+        "listeners": ",".join(f"{name}://127.0.0.1:{at}" for name, at in listeners.items()),
+        "listener.security.protocol.map": ",".join(f"{name}:{protocol}" for name in listeners),
         "log.dirs": home / "data",
         # By default the files of a deleted topic stay for a minute.
         "log.segment.delete.delay.ms": 300,
@@ -237,6 +274,6 @@ def write_properties(tools: Tools, directory: Path, node: int, has_tls: bool, se
     if has_tls:
         for store, file in (("keystore", "keystore.pem"), ("truststore", "node-1/ca.pem")):
             properties |= {f"ssl.{store}.type": "PEM", f"ssl.{store}.location": directory / "security" / file}
-    home.mkdir()
+    home.mkdir(exist_ok=True)
     (home / "server.properties").write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
     return home / "server.properties"

@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import socket
 import subprocess
 import time
@@ -14,6 +15,9 @@ from typing import BinaryIO
 ENVIRONMENT = {
     name: value for name, value in os.environ.items() if not name.startswith(("HIGHWATER_", "KAFKA_", "KCAT_"))
 }
+# Runs a command that the kernel kills when the thread that started it ends.
+ENDS_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parents[2] / "target")).resolve()
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 COMPILER_THREADS = ("C1 Compiler", "C2 Compiler")
 FREE_MB_MAX = 400
@@ -43,6 +47,25 @@ def run(*command: object, timeout: float = 300) -> str:
     if done.returncode:
         raise Failure(f"{name} failed: {(done.stderr or done.stdout).strip()[-800:]}")
     return done.stdout
+
+
+def path(text: str) -> Path:
+    return Path(text).expanduser().resolve()
+
+
+def end_on_signals() -> None:
+    """Turns the first signal that ends a program into KeyboardInterrupt. Later ones cannot cut the clean-up short."""
+    endings = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+    def interrupt(*_: object) -> None:
+        for ending in endings:
+            signal.signal(ending, signal.SIG_IGN)
+        raise KeyboardInterrupt
+
+    for ending in endings:
+        # `nohup` has asked to outlive the terminal.
+        if ending != signal.SIGHUP or signal.getsignal(ending) != signal.SIG_IGN:
+            signal.signal(ending, interrupt)
 
 
 def wait_until(condition: Callable[[], bool], seconds: float) -> bool:
