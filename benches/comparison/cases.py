@@ -6,9 +6,10 @@ import re
 import subprocess
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, replace
+from functools import partial
 
-from . import sustained
+from . import disks, loads, sick, sustained
 from .clusters import NODES, Cluster
 from .machine import ENVIRONMENT, Failure, run
 
@@ -48,6 +49,12 @@ class Run:
     seconds: float
     # The bytes of values that the disk bound allows.
     bytes_max: int
+    partitions: int
+    # Records a second, or 0 for full speed.
+    rate: int
+    # The program of the case's library, and the number of keys that it uses.
+    program: loads.Program | None
+    keys: int
 
     def bench(self, mode: str, *options: object) -> dict:
         connection = self.cluster.client_options("--bootstrap", "--client-config")
@@ -122,6 +129,29 @@ def sustain(this: Run) -> dict:
     return sustained.measure(this.cluster, this.topic, this.seconds, this.bytes_max * len(NODES))
 
 
+def sicken(this: Run) -> dict:
+    return sick.measure(this.cluster, this.topic)
+
+
+def library_defaults(this: Run) -> dict:
+    hardware = this.cluster.hardware
+    load = partial(this.program.run, this.cluster.bootstrap, this.topic, this.partitions, this.keys, this.rate)
+    with hardware.capped(hardware.plan.caps):
+        return disks.cost(hardware.disks, partial(load, this.seconds)) | {"caps": asdict(hardware.plan.caps)}
+
+
+def fixed_batches(records: int) -> Callable[[Run], dict]:
+    """These loads are the same on every machine, so their disks keep the full caps."""
+
+    def client(this: Run) -> dict:
+        hardware = this.cluster.hardware
+        options = ["--rate", this.rate, "--batch-records", records, "--warm-up", "0s", *this.duration()]
+        with hardware.capped(hardware.plan.full_caps):
+            return disks.cost(hardware.disks, partial(this.bench, "produce", *options))
+
+    return client
+
+
 def totals(records: int, size: int, seconds: float) -> dict:
     """Returns the figures of another client under the keys of `highwater bench`."""
     rates = {"records_per_second": records / seconds, "megabytes_per_second": size / seconds / 1e6}
@@ -139,24 +169,86 @@ class Case:
     rate: int | None = None
     # Writes the records that the rounds read.
     prepare: Callable[[Run], None] | None = None
+    # The cases that warm the JVMs first. The default is the case itself.
+    warmed_by: tuple[str, ...] | None = None
+    has_one_round: bool = False
+    # One of `loads.LIBRARIES`.
+    library: str | None = None
+    # The case whose sustained rate gives this case its rate, and the share of that rate.
+    part_of: str | None = None
+    share: float = 0
+
+    @property
+    def is_rented(self) -> bool:
+        return self.stage in RENTED_STAGES
 
     @property
     def fills_disk(self) -> bool:
         return self.stage != "latency" and not self.prepare
 
 
+def library_cases(library: str, partitions: int) -> dict[str, Case]:
+    """Returns the case at full speed, and those at shares of its rate."""
+    name = f"{library}-{partitions}"
+    full = Case(library_defaults, "capped", DEFAULT_MODES, partitions, warmed_by=("single", name), library=library)
+    return {name: full} | {
+        f"{name}@{percent}%": replace(
+            full, stage="paced", part_of=name, share=percent / 100, has_one_round=percent != 50
+        )
+        for percent in LOAD_PERCENTS
+    }
+
+
+def disk_cost_case(partitions: int, rate: int, batch_records: int) -> Case:
+    client = fixed_batches(batch_records)
+    return Case(client, "paced", DEFAULT_MODES, partitions, rate, warmed_by=("single",), has_one_round=True)
+
+
 USUAL_MODES = ("kafka", "page-cache", "synced")
+DEFAULT_MODES = ("kafka", "synced", "older")
+# "capped" runs at full speed, and "paced" at fixed rates.
+RENTED_STAGES = ("capped", "paced")
+PARTITION_COUNTS = (6, 100, 1_000)
+LOAD_PERCENTS = (75, 50, 25, 10)
 # `single` comes first, because its many requests warm a JVM fastest.
 CASES = {
     "single": Case(small_requests("single"), "latency"),
     "latency": Case(small_requests("latency"), "latency", rate=2_000),
     "many": Case(small_requests("many"), "latency", partitions=1_000, rate=10_000),
+    # A cluster may remember its sick node, so this case comes last in its stage, and has one round.
+    "sick": Case(sicken, "latency", DEFAULT_MODES, warmed_by=("single", "latency"), has_one_round=True),
     "small": Case(large_requests("small", 100), "throughput"),
     "bulk": Case(large_requests("bulk", 1024), "throughput"),
     "consume": Case(consume, "throughput", USUAL_MODES, prepare=fill),
     "librdkafka": Case(librdkafka, "throughput", USUAL_MODES),
     "java": Case(java, "throughput", USUAL_MODES),
-    "tls": Case(large_requests("bulk", 1024), "tls", USUAL_MODES),
-    "sustained": Case(sustain, "sustained", USUAL_MODES + ("older",), sustained.PARTITIONS),
+    "tls": Case(large_requests("bulk", 1024), "tls", USUAL_MODES, warmed_by=("single", "tls")),
+    # This case takes too long to repeat, so short runs of the same batches warm the JVMs.
+    "sustained": Case(
+        sustain,
+        "sustained",
+        USUAL_MODES + ("older",),
+        sustained.PARTITIONS,
+        warmed_by=("single", "bulk"),
+        has_one_round=True,
+    ),
+    **{
+        name: case
+        for partitions in PARTITION_COUNTS
+        for library in loads.LIBRARIES
+        for name, case in library_cases(library, partitions).items()
+    },
+    "events": disk_cost_case(6, 1_000, 1),
+    "steady": disk_cost_case(100, 15_000, 15),
+    "wide": disk_cost_case(100, 20_000, 100),
 }
-DEFAULT_CASES = [name for name in CASES if name != "sustained"]
+# The names that `--cases` takes. A case brings those at shares of its rate.
+CHOICES = {
+    "standard": [name for name, case in CASES.items() if not case.is_rented and name != "sustained"],
+    "rented": [name for name, case in CASES.items() if case.is_rented],
+    **{
+        chosen: [name for name, case in CASES.items() if chosen in (name, case.part_of)]
+        for chosen in CASES
+        if not CASES[chosen].part_of
+    },
+}

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from . import machine, network, rented
-from .disks import Disk
+from .disks import Caps, Disk
 from .machine import ENVIRONMENT, Failure, run, wait_until
 
 NODES = (1, 2, 3)
@@ -30,7 +30,7 @@ JVM_OPTIONS = [
     "-XX:+ExplicitGCInvokesConcurrent",
     "-XX:MaxInlineLevel=15",
     "-XX:+AlwaysPreTouch",
-    "-XX:-UseDynamicNumberOfCompilerThreads",
+    *machine.LASTING_COMPILERS,
 ]
 IDLE_CORES = 0.3
 # Journals and metadata stay when a topic is deleted.
@@ -80,6 +80,20 @@ class Hardware:
     measured: str
     misses: list[str]
 
+    @contextmanager
+    def capped(self, caps: Caps) -> Iterator[None]:
+        """Afterwards the disks have their full caps, so that creating and deleting topics takes less time."""
+        for disk in self.disks:
+            disk.limit(caps)
+        try:
+            yield
+        finally:
+            for disk in self.disks:
+                disk.limit(self.plan.full_caps)
+
+    def free_bytes(self) -> int:
+        return min(shutil.disk_usage(disk.directory).free for disk in self.disks)
+
 
 @dataclass
 class Cluster:
@@ -108,11 +122,7 @@ class Cluster:
         command = [script, *self.client_options("--bootstrap-server", "--command-config"), "--topic", name]
         options = [word for config in ("min.insync.replicas=2", *configs) for word in ("--config", config)]
         run(*command, "--create", "--partitions", partitions, "--replication-factor", len(NODES), *options)
-        try:
-            yield name
-        except Failure:
-            run(*command, "--delete")
-            raise
+        yield name
         run(*command, "--delete")
         if not wait_until(lambda: machine.disk_bytes(self.directory) < LEFT_BYTES_MAX, 120):
             raise Failure("the nodes do not free the disk space of a deleted topic")

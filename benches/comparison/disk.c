@@ -2,9 +2,10 @@
 //
 //     disk MOUNT_POINT SIZE_BYTES BYTES_PER_SECOND REQUESTS_PER_SECOND FLUSH_MICROSECONDS
 //
-// The mount has the files `image` and `counters`. Requests are served in their order. Reads and writes draw on the same
-// two token buckets, and a flush takes a fixed time. The program prints a line once it has mounted, and ends with the
-// mount. It speaks the kernel's protocol itself, so that it needs only a C compiler.
+// The mount has the files `image`, `counters` and `caps`; writing two numbers to the last changes the two rates. Requests
+// are served in their order. Reads and writes draw on the same two token buckets, and a flush takes a fixed time. The
+// program prints a line once it has mounted, and ends with the mount. It speaks the kernel's protocol itself, so that it
+// needs only a C compiler.
 
 #define _GNU_SOURCE
 #include <err.h>
@@ -23,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { IMAGE = FUSE_ROOT_ID + 1, COUNTERS };
+enum { IMAGE = FUSE_ROOT_ID + 1, COUNTERS, CAPS };
 // Cloud disks count a larger request as several.
 enum { REQUEST_BYTES_MAX = 256 << 10, PAGE_BYTES = 4096, CACHE_SECONDS = 1 << 30 };
 // An idle disk saves up the tokens of this time.
@@ -72,7 +73,7 @@ static void respond(const struct fuse_in_header *request, int error, const void 
 }
 
 static struct fuse_attr attributes(uint64_t node) {
-    uint32_t mode = node == FUSE_ROOT_ID ? S_IFDIR | 0500 : node == IMAGE ? S_IFREG | 0600 : S_IFREG | 0400;
+    uint32_t mode = node == FUSE_ROOT_ID ? S_IFDIR | 0500 : node == COUNTERS ? S_IFREG | 0400 : S_IFREG | 0600;
     return (struct fuse_attr){.ino = node, .size = node == IMAGE ? image_bytes : 0, .mode = mode, .nlink = 1};
 }
 
@@ -85,11 +86,22 @@ static void read_counters(const struct fuse_in_header *request, const struct fus
     respond(request, 0, text, range->offset ? 0 : size < range->size ? size : range->size);
 }
 
+static void write_caps(const struct fuse_in_header *request, const struct fuse_write_in *range) {
+    char text[64] = {0};
+    double bytes, requests;
+    memcpy(text, range + 1, range->size < sizeof text ? range->size : sizeof text - 1);
+    if (sscanf(text, "%lf %lf", &bytes, &requests) != 2 || !(bytes > 0 && requests > 0))
+        return respond(request, EINVAL, NULL, 0);
+    byte_bucket.tokens_per_second = bytes, request_bucket.tokens_per_second = requests;
+    respond(request, 0, &(struct fuse_write_out){.size = range->size}, sizeof(struct fuse_write_out));
+}
+
 static void serve(const struct fuse_in_header *request) {
     const void *body = request + 1;
     switch (request->opcode) {
     case FUSE_WRITE: {
         const struct fuse_write_in *range = body;
+        if (request->nodeid == CAPS) return write_caps(request, range);
         if (request->nodeid != IMAGE || range->offset + range->size > image_bytes) return respond(request, EIO, NULL, 0);
         memcpy(image + range->offset, range + 1, range->size);
         wait_for_caps(range->size);
@@ -103,7 +115,7 @@ static void serve(const struct fuse_in_header *request) {
     case FUSE_READ: {
         const struct fuse_read_in *range = body;
         if (request->nodeid == COUNTERS) return read_counters(request, range);
-        if (range->offset + range->size > image_bytes) return respond(request, EIO, NULL, 0);
+        if (request->nodeid != IMAGE || range->offset + range->size > image_bytes) return respond(request, EIO, NULL, 0);
         wait_for_caps(range->size);
         read_bytes += range->size, reads++;
         return respond(request, 0, image + range->offset, range->size);
@@ -112,7 +124,7 @@ static void serve(const struct fuse_in_header *request) {
         struct fuse_init_out settings = {
             .major = FUSE_KERNEL_VERSION,
             .minor = FUSE_KERNEL_MINOR_VERSION,
-            .flags = FUSE_ASYNC_DIO | FUSE_BIG_WRITES | FUSE_MAX_PAGES,
+            .flags = FUSE_ASYNC_DIO | FUSE_ATOMIC_O_TRUNC | FUSE_BIG_WRITES | FUSE_MAX_PAGES,
             .max_background = 256,
             .congestion_threshold = 256,
             .max_write = REQUEST_BYTES_MAX,
@@ -121,7 +133,7 @@ static void serve(const struct fuse_in_header *request) {
         return respond(request, 0, &settings, sizeof settings);
     }
     case FUSE_LOOKUP: {
-        uint64_t node = !strcmp(body, "image") ? IMAGE : !strcmp(body, "counters") ? COUNTERS : 0;
+        uint64_t node = !strcmp(body, "image") ? IMAGE : !strcmp(body, "counters") ? COUNTERS : !strcmp(body, "caps") ? CAPS : 0;
         struct fuse_entry_out entry = {node, 0, CACHE_SECONDS, CACHE_SECONDS, .attr = attributes(node)};
         return node ? respond(request, 0, &entry, sizeof entry) : respond(request, ENOENT, NULL, 0);
     }

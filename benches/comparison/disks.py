@@ -11,10 +11,11 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import median
+from statistics import mean, median
 
 from . import emulators
 from .machine import Failure, run, wait_until
@@ -24,8 +25,11 @@ LOOP_CTL_ADD, LOOP_CTL_REMOVE = 0x4C80, 0x4C81
 LOOP_NUMBER_MIN = 500
 BLOCK_BYTES = 4096
 REQUEST_BYTES_MAX = 256 << 10
-# The page cache may hold as many unwritten bytes as the disk writes in this time.
-DIRTY_SECONDS = 2
+# The page cache may hold as many unwritten bytes as the disk writes in this time. At 125 MB/s that is Linux's default for
+# 5 GB of available memory. A much lower bound would cut the write-back of many partitions into small writes.
+DIRTY_SECONDS = 8
+# The device's queue holds as many large requests as the disk writes in this time: 64 at 125 MB/s.
+QUEUE_SECONDS = 0.135
 # Twice the burst of `disk.c`.
 BURST_SECONDS = 0.2
 
@@ -58,6 +62,20 @@ class Disk:
     def sync(self) -> None:
         run("sync", "--file-system", self.directory)
 
+    def limit(self, caps: Caps) -> None:
+        """Changes the two rates, and the bounds that follow from them."""
+        bytes_per_second, settings = caps.megabytes_per_second * 1e6, Path("/sys/block") / self.device.name
+        self.counters_file.with_name("caps").write_text(f"{bytes_per_second} {caps.writes_per_second}")
+        depth = round(bytes_per_second * QUEUE_SECONDS / REQUEST_BYTES_MAX)
+        (settings / "queue/nr_requests").write_text(str(min(max(depth, 8), 128)))
+        try:
+            (settings / "bdi/max_bytes").write_text(str(caps.dirty_bytes))
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            # The bound of the whole machine is lower.
+            (settings / "bdi/max_ratio").write_text("100")
+
 
 @contextmanager
 def disk(directory: Path, state: Path, caps: Caps, size_bytes: int) -> Iterator[Disk]:
@@ -72,12 +90,14 @@ def disk(directory: Path, state: Path, caps: Caps, size_bytes: int) -> Iterator[
         device = Path(f"/dev/loop{add_loop_device()}")
         (state / "device").symlink_to(device)
         run("losetup", "--direct-io=on", "--sector-size", BLOCK_BYTES, device, served / "image")
-        configure(Path("/sys/block") / device.name, caps)
+        configure(Path("/sys/block") / device.name)
+        made = Disk(directory, device, served / "counters", pid)
+        made.limit(caps)
         # Otherwise the kernel would zero the tables of inodes during a measurement.
         run("mkfs.ext4", "-q", "-m", 0, "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=1", device)
         run("mount", "-o", "noatime", device, directory)
         (directory / "lost+found").rmdir()
-        yield Disk(directory, device, served / "counters", pid)
+        yield made
 
 
 def add_loop_device() -> int:
@@ -87,7 +107,7 @@ def add_loop_device() -> int:
                 return fcntl.ioctl(control, LOOP_CTL_ADD, number)
 
 
-def configure(device: Path, caps: Caps) -> None:
+def configure(device: Path) -> None:
     if not (device / "bdi/strict_limit").exists():
         raise Failure("the rented set-up needs Linux 6.2, which can bound the dirty pages of one device")
     settings = {
@@ -95,12 +115,9 @@ def configure(device: Path, caps: Caps) -> None:
         "queue/rotational": 0,
         "queue/max_sectors_kb": REQUEST_BYTES_MAX >> 10,
         "bdi/strict_limit": 1,
-        "bdi/max_bytes": caps.dirty_bytes,
     }
     for name, value in settings.items():
         (device / name).write_text(str(value))
-    # Without a minimum, the bound would follow the device's share of the machine's recent write-back.
-    (device / "bdi/min_ratio_fine").write_text((device / "bdi/max_ratio_fine").read_text())
 
 
 def remove(state: Path) -> None:
@@ -111,7 +128,6 @@ def remove(state: Path) -> None:
         backing = Path("/sys/block") / device.name / "loop/backing_file"
         # After a restart of the machine, the number may belong to another program's device.
         if backing.exists() and backing.read_text().strip() == str(served / "image"):
-            (backing.parents[1] / "bdi/min_ratio_fine").write_text("0")
             if str(device) in mounts(0):
                 unmount(device)
             run("losetup", "--detach", device)
@@ -191,3 +207,16 @@ def calls_per_second(call: Callable[[], object], seconds: float) -> float:
         call()
         calls += 1
     return calls / elapsed
+
+
+def cost(all_disks: list[Disk], run_load: Callable[[], dict]) -> dict:
+    """Runs a load, and adds what it cost the average disk, including the write-back that it left behind."""
+
+    def counters() -> list[dict[str, int]]:
+        with ThreadPoolExecutor(len(all_disks)) as pool:
+            list(pool.map(Disk.sync, all_disks))
+        return [disk.counters() for disk in all_disks]
+
+    before, result, after = counters(), run_load(), counters()
+    growth = {name: mean(new[name] - old[name] for old, new in zip(before, after)) for name in before[0]}
+    return result | {"disk": growth}

@@ -20,6 +20,8 @@ ENDS_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parents[2] / "target")).resolve()
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 COMPILER_THREADS = ("C1 Compiler", "C2 Compiler")
+# A JVM would otherwise end idle compiler threads, and their counters with them.
+LASTING_COMPILERS = ["-XX:-UseDynamicNumberOfCompilerThreads"]
 FREE_MB_MAX = 400
 CACHE_STEP_BYTES = 128 << 20
 
@@ -90,6 +92,12 @@ def check_ports_are_free(ports: list[int]) -> None:
 def cpu_seconds(stat: Path) -> float:
     fields = stat.read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND
+
+
+def busy_and_all_ticks() -> tuple[int, int]:
+    """Returns the time of all cores of the machine, without and with their idle time."""
+    ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+    return sum(ticks) - ticks[3] - ticks[4], sum(ticks)
 
 
 def read_fields(path: Path) -> dict[str, str]:

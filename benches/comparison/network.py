@@ -44,15 +44,18 @@ def check(result: int, action: str) -> None:
 def round_trip_ms(port: int) -> float:
     """Returns the median round trip over a connection to this port, which must be free."""
     address, times = ("127.0.0.1", port), []
-    with socket.create_server(address) as server, socket.create_connection(address, 5) as near:
-        with server.accept()[0] as far:
-            for _ in range(101):
-                began = time.monotonic()
-                near.sendall(b".")
-                far.sendall(far.recv(1))
-                near.recv(1)
-                times.append(time.monotonic() - began)
-            # The side that closes first keeps its port for a minute.
-            near.close()
-            far.recv(1)
+    with (
+        socket.create_server(address) as server,
+        socket.create_connection(address, 5) as near,
+        server.accept()[0] as far,
+    ):
+        for _ in range(101):
+            began = time.monotonic()
+            near.sendall(b".")
+            far.sendall(far.recv(1))
+            near.recv(1)
+            times.append(time.monotonic() - began)
+        # The side that closes first keeps its port for a minute.
+        near.close()
+        far.recv(1)
     return median(times) * 1000

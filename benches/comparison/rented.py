@@ -26,23 +26,28 @@ TIME_TOLERANCE_MS = 0.5
 
 @dataclass(frozen=True)
 class Plan:
-    caps: Caps
+    full_caps: Caps
+    scale: float
     disk_bytes: int
     round_trip_ms: float
 
     @staticmethod
     def of(options: argparse.Namespace) -> "Plan":
         caps = Caps(options.disk_mb_per_second, options.disk_writes_per_second, options.sync_ms)
-        return Plan(caps.scaled(options.scale), int(options.image_gb * 1e9), options.round_trip_ms)
+        return Plan(caps, options.scale, int(options.image_gb * 1e9), options.round_trip_ms)
+
+    @property
+    def caps(self) -> Caps:
+        return self.full_caps.scaled(self.scale)
 
     def __str__(self) -> str:
         return (
             f"{self.caps.megabytes_per_second:g} MB/s, {self.caps.writes_per_second:,g} writes a second, "
             f"{self.caps.sync_ms:g} ms for a sync, {self.round_trip_ms:g} ms of round trip"
-        )
+        ) + (f"; the two caps are scaled by {self.scale:g}" if self.scale != 1 else "")
 
 
-def add_options(parser: argparse.ArgumentParser, scale: float, image_gb: float) -> None:
+def add_options(parser: argparse.ArgumentParser, scale: float, image_gb: float) -> argparse._ArgumentGroup:
     def at_least(minimum: float):
         def number(text: str) -> float:
             if not minimum <= float(text) < math.inf:
@@ -61,6 +66,7 @@ def add_options(parser: argparse.ArgumentParser, scale: float, image_gb: float) 
         ("--image-gb", 0.3, image_gb, "size of each disk, which takes as much memory"),
     ]:
         group.add_argument(flag, type=at_least(minimum), default=default, metavar="N", help=f"{meaning} ({default:g})")
+    return group
 
 
 def check_machine(images_bytes: int) -> None:
@@ -123,15 +129,17 @@ def mounted(directories: list[Path], state: Path, plan: Plan) -> Iterator[list[D
         ]
 
 
-def measure_disks(all_disks: list[Disk], plan: Plan) -> list[dict[str, float]]:
-    """Measures the disks at the same time, because the nodes use them at the same time."""
-    with ThreadPoolExecutor(len(all_disks)) as pool:
-        return list(pool.map(lambda disk: disks.measure(disk, plan.caps), all_disks))
-
-
 def verify(all_disks: list[Disk], plan: Plan, ports: tuple[int, int] | None = None) -> tuple[str, list[str]]:
     """Measures the set-up, with a node's and a client's port. Returns the figures, and those that miss the plan."""
-    measured = measure_disks(all_disks, plan)
+    verdict = measure(all_disks, plan, ports)
+    # Another program, or the hypervisor, may have taken the cores for a moment.
+    return measure(all_disks, plan, ports) if verdict[1] else verdict
+
+
+def measure(all_disks: list[Disk], plan: Plan, ports: tuple[int, int] | None) -> tuple[str, list[str]]:
+    # The nodes also use their disks at the same time.
+    with ThreadPoolExecutor(len(all_disks)) as pool:
+        measured = list(pool.map(lambda disk: disks.measure(disk, plan.caps), all_disks))
 
     def span(name: str, form: str) -> str:
         ends = (f"{end(figures[name] for figures in measured):{form}}" for end in (min, max))

@@ -1,23 +1,21 @@
 """Runs the cases on one cluster after the other, and keeps each result in a file at once."""
 
 import argparse
+import importlib.util
 import json
 import os
 import shutil
-import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
-from . import clusters, machine, sustained, table
-from .cases import CASES, DEFAULT_CASES, SYSTEMS, Run
-from .clusters import Cluster, Tools
-from .machine import Failure, MemoryWarmer, run
+from . import clusters, loads, machine, plot, rented, sustained, table, warming
+from .cases import CASES, CHOICES, RENTED_STAGES, SYSTEMS
+from .clusters import Tools
+from .machine import TARGET, Failure, MemoryWarmer, path, run
+from .runs import Runner, room_bytes
 
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).resolve().parents[2] / "target"))
 # Cases with a fixed rate come before all others, because a virtual disk stalls after much memory was freed. Kafka runs
 # its two stages in a row, so that its JVMs stay warm.
 CLUSTERS = [
@@ -31,16 +29,32 @@ CLUSTERS = [
     ("highwater", ["sustained"]),
     ("older", ["sustained"]),
     ("kafka", ["sustained"]),
+    # The fixed rates follow from the sustained rates of all systems.
+    ("highwater", ["capped"]),
+    ("older", ["capped"]),
+    ("kafka", ["capped", "paced"]),
+    ("highwater", ["paced"]),
+    ("older", ["paced"]),
 ]
-# A warm-up goes on while a run beats the best earlier one by this factor.
-IMPROVEMENT_MIN = 1.05
+# A round in which the compilers wake up is repeated at most this often.
+REPEATS_MAX = 3
 
 
 class Sitting:
-    def __init__(self, options: argparse.Namespace, tools: Tools, rounds: list[dict], memory: MemoryWarmer) -> None:
-        self.options, self.tools, self.rounds = options, tools, rounds
+    def __init__(
+        self,
+        options: argparse.Namespace,
+        tools: Tools,
+        commands: dict[str, list],
+        rounds: list[dict],
+        memory: MemoryWarmer,
+    ) -> None:
+        self.options, self.tools, self.commands, self.rounds = options, tools, commands, rounds
         self.began = time.monotonic()
         self.memory = memory
+        # For the running cluster: the time left for warming, and whether each warmed case has reached its plateau.
+        self.warm_seconds = 0.0
+        self.plateaus: dict[str, bool] = {}
 
     def run(self) -> None:
         for server, stages in CLUSTERS:
@@ -54,92 +68,81 @@ class Sitting:
             ]
             if not work:
                 continue
-            has_tls = stages == ["tls"]
-            self.say(f"starting {server}{' with TLS' * has_tls}")
-            binary = self.options.older if server == "older" else self.tools.highwater
-            settings = sustained.BROKER_SETTINGS if stages == ["sustained"] else {}
-            starting = (
-                clusters.kafka(self.tools, has_tls, settings)
-                if server == "kafka"
-                else clusters.highwater(self.tools, binary, has_tls, settings)
-            )
             try:
-                with starting as cluster:
-                    self.run_cases(
-                        cluster, work, self.options.warm_seconds / (4 if has_tls else 1) if server == "kafka" else 0
-                    )
+                self.run_cluster(server, stages, work)
             except Failure as failure:
                 self.say(f"{server}: {failure}")
                 self.record_failure(work, failure)
 
-    def run_cases(self, cluster: Cluster, work: list[tuple[str, str]], warm_seconds: float) -> None:
-        unwarmed = {case for case, _ in work if warm_seconds}
-        for case, system in work:
-            try:
-                if case == "sustained" and case in unwarmed:
-                    # Short runs of the same batches warm the JVMs, because this case takes too long to repeat.
-                    unwarmed.remove(case)
-                    with closing(self.runs(cluster, "bulk", system)) as runs:
-                        self.warm_up("bulk", runs, warm_seconds)
-                with closing(self.runs(cluster, case, system)) as runs:
-                    if case in unwarmed:
-                        unwarmed.remove(case)
-                        # The cases share most of Kafka's code, so the first ones get most of the time.
-                        warm_seconds -= self.warm_up(case, runs, warm_seconds / (2 if unwarmed else 1))
-                    for _ in range(self.missing_rounds(case, system)):
-                        self.record({"case": case, "system": system, **next(runs)})
-            except Failure as failure:
-                self.say(f"{case} on {system}: {failure}")
-                self.record_failure([(case, system)], failure)
-                if machine.disk_bytes(cluster.directory) > clusters.LEFT_BYTES_MAX:
-                    raise
+    def run_cluster(self, server: str, stages: list[str], work: list[tuple[str, str]]) -> None:
+        has_tls = stages == ["tls"]
+        plan = rented.Plan.of(self.options) if stages[0] in RENTED_STAGES else None
+        self.say(f"starting {server}{' with TLS' * has_tls}{' in the rented set-up' * bool(plan)}")
+        binary = self.options.older if server == "older" else self.tools.highwater
+        settings = sustained.BROKER_SETTINGS if stages == ["sustained"] else {}
+        starting = (
+            clusters.kafka(self.tools, has_tls, settings, plan)
+            if server == "kafka"
+            else clusters.highwater(self.tools, binary, has_tls, settings, plan)
+        )
+        self.warm_seconds, self.plateaus = self.options.warm_seconds, {}
+        with starting as cluster, Runner(self.options, cluster, self.commands, self.memory) as runner:
+            if cluster.hardware:
+                self.say(f"measured {cluster.hardware.measured}")
+                if cluster.hardware.misses and not self.options.busy_machine:
+                    misses = ", ".join(cluster.hardware.misses)
+                    raise Failure(
+                        f"the set-up misses its plan with {misses}; stop other programs, or give --busy-machine"
+                    )
+            for case, system in work:
+                try:
+                    self.run_case(runner, case, system)
+                except Failure as failure:
+                    self.say(f"{case} on {system}: {failure}")
+                    self.record_failure([(case, system)], failure)
+                    runner.reset()
 
-    def runs(self, cluster: Cluster, name: str, system: str) -> Iterator[dict]:
-        """Yields the results of one run after the other. A case that fills the disk gets a new topic for each."""
-        case, configs = CASES[name], SYSTEMS[system].topic_configs
-        seconds, disk_gb = self.options.seconds, self.options.disk_gb
-        if name == "sustained":
-            seconds, disk_gb = self.options.sustained_seconds, self.options.sustained_gb
-            configs += sustained.topic_configs(disk_gb * 1e9)
-        is_wanted = True
-        while is_wanted:
-            with cluster.topic(case.partitions, configs) as topic:
-                this = Run(cluster, topic, seconds, int(disk_gb * 1e9 / len(clusters.NODES)))
-                # A log has its files only from its first record on.
-                for _ in range(5):
-                    if not this.bench("produce", "--records", case.partitions, "--rate", 5_000)["failed_records"]:
-                        break
-                if case.prepare:
-                    case.prepare(this)
-                while is_wanted:
-                    if case.fills_disk and self.options.warm_memory:
-                        self.memory.warm()
-                    cluster.wait_until_idle()
-                    before = machine.Usage.of(cluster.pids)
-                    result = case.client(this) | machine.Usage.of(cluster.pids).since(before)
-                    try:
-                        yield result
-                    except GeneratorExit:
-                        is_wanted = False
-                    if case.fills_disk:
-                        break
+    def run_case(self, runner: Runner, case: str, system: str) -> None:
+        rate = fixed_rate(case, self.rounds)
+        for other in (warmers := CASES[case].warmed_by or (case,)):
+            if other not in self.plateaus and runner.jvm_pids(other, system):
+                self.plateaus[other] = self.warm_up(runner, other, system)
+        # The earlier cases only speed the last one up.
+        has_plateau = self.plateaus.get(warmers[-1], True)
+        repeats = REPEATS_MAX if has_plateau and case not in ("sick", "sustained") else 0
+        while self.missing_rounds(case, system):
+            result = runner.run(case, system, rate)
+            if warming.is_compiling(result) and repeats and self.warm_seconds > 0:
+                self.say(f"repeating {case}: {summary(result)}")
+                repeats -= 1
+                self.warm_once(runner, case, system)
+            else:
+                is_warm = has_plateau and not warming.is_compiling(result)
+                self.record({"case": case, "system": system, **result, "is_warm": is_warm})
 
-    def warm_up(self, case: str, runs: Iterator[dict], seconds_max: float) -> float:
-        """Repeats a case until its cost stops falling and the JVMs have done compiling. Returns the time taken."""
-        began, best = time.monotonic(), float("inf")
-        while True:
-            result = next(runs)
-            cost, share = table.cpu_per_record(result), table.compiler_share(result)
-            self.say(f"warming {case}: {summary(result)}, {share:.0%} of it in compilers")
-            is_warm = cost * IMPROVEMENT_MIN > best and share <= table.COMPILER_SHARE_MAX
-            best = min(best, cost)
-            if is_warm or time.monotonic() - began >= seconds_max:
-                return time.monotonic() - began
+    def warm_up(self, runner: Runner, case: str, system: str) -> bool:
+        """Repeats a case until the JVMs stop getting faster. Returns whether they did so in time."""
+        # The cases share most of Kafka's code, so the first ones may take most of the time.
+        seconds_kept, runs = self.warm_seconds / 2, []
+        while not warming.has_plateau(runs):
+            if self.warm_seconds <= seconds_kept:
+                self.say(f"{case} on {system} has reached no plateau, so it gets no ratio; raise --warm-seconds")
+                return False
+            runs.append(self.warm_once(runner, case, system))
+        return True
+
+    def warm_once(self, runner: Runner, case: str, system: str) -> dict:
+        began = time.monotonic()
+        with warming.hurried(runner.jvm_pids(case, system)):
+            result = runner.run(case, system, fixed_rate(case, self.rounds), is_warming=True)
+        self.warm_seconds -= time.monotonic() - began
+        self.say(f"warming {case}: {summary(result)}")
+        return result
 
     def missing_rounds(self, case: str, system: str) -> int:
         if case not in self.options.cases or system not in self.options.systems:
             return 0
-        rounds = 1 if case == "sustained" else self.options.rounds
+        rounds = 1 if CASES[case].has_one_round else self.options.rounds
         return max(0, rounds - len(table.Results(self.rounds).of(case, system)))
 
     def record(self, result: dict) -> None:
@@ -159,9 +162,25 @@ class Sitting:
         print(f"{minutes:2}:{seconds:02}  {text}", file=sys.stderr, flush=True)
 
 
+def fixed_rate(name: str, rounds: list[dict]) -> int:
+    """Returns a case's records a second, or 0. A share is that of the slowest system, and the same for all systems."""
+    case = CASES[name]
+    if not case.part_of:
+        return case.rate or 0
+    for result in rounds:
+        if (earlier := CASES[result["case"]]).part_of == case.part_of and "rate" in result:
+            return round(result["rate"] / earlier.share * case.share)
+    rates = [table.Results(rounds).median(case.part_of, system, table.lasting_megabytes) for system in case.systems]
+    if not any(rates):
+        raise Failure(f"{case.part_of} has no sustained rate")
+    # All shares of a multiple of 100 are whole numbers.
+    return round(max(round(min(filter(None, rates)) * 1e6 / loads.RECORD_BYTES, -2), 100) * case.share)
+
+
 def summary(result: dict) -> str:
     rate, cost = table.shown(table.records(result)), table.shown(table.cpu_per_record(result))
-    return f"{rate} records/s, {cost} µs of CPU a record"
+    compilers = f", {warming.compiler_share(result):.0%} in compilers" if result["compiler_seconds"] else ""
+    return f"{rate} records/s, {cost} µs of CPU a record{compilers}"
 
 
 def parse(description: str) -> argparse.Namespace:
@@ -173,9 +192,6 @@ def parse(description: str) -> argparse.Namespace:
             return chosen
 
         return parse_names
-
-    def path(text: str) -> Path:
-        return Path(text).expanduser().resolve()
 
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
@@ -190,10 +206,10 @@ def parse(description: str) -> argparse.Namespace:
     add("--systems", type=names(SYSTEMS), default=list(SYSTEMS), metavar="LIST", help=f"some of {','.join(SYSTEMS)}")
     add(
         "--cases",
-        type=names(CASES),
-        default=DEFAULT_CASES,
+        type=names(CHOICES),
+        default=["standard"],
         metavar="LIST",
-        help=f"some of {','.join(CASES)} (all but sustained)",
+        help=f"some of {', '.join(CHOICES)} (standard: all but sustained and the rented ones)",
     )
     add(
         "--rounds",
@@ -206,9 +222,9 @@ def parse(description: str) -> argparse.Namespace:
     add(
         "--warm-seconds",
         type=float,
-        default=600,
+        default=1200,
         metavar="S",
-        help="time after which Kafka gets only one warming run a case (600)",
+        help="most time for warming the JVMs of one cluster; a case that is not warm gets no ratio (1200)",
     )
     add(
         "--disk-gb",
@@ -243,7 +259,7 @@ def parse(description: str) -> argparse.Namespace:
         metavar="FILE",
         help="file with a line of JSON for each run; a sitting goes on in an existing one (a new file in DIR)",
     )
-    add("--table", action="store_true", help="only print the table of --results")
+    add("--table", action="store_true", help="only print the table of --results, and draw its plot")
     add("--port", type=int, default=19092, help="the first of 25 ports (19092)")
     add(
         "--java",
@@ -252,7 +268,15 @@ def parse(description: str) -> argparse.Namespace:
         help="the JVM for Kafka",
     )
     add("--kafka-version", metavar="VERSION", help="a release from 4.0.0 on (that of the tests)")
+    add = rented.add_options(parser, scale=0.5, image_gb=3).add_argument
+    add("--rented-seconds", type=float, default=10, metavar="S", help="length of a run of a rented case (10)")
+    add("--keys", type=int, default=0, metavar="N", help="number of random keys of the libraries' records (no keys)")
+    add("--librdkafka", type=path, metavar="DIR", help="directory with librdkafka's include and lib (the system's)")
+    add("--busy-machine", action="store_true", help="go on although the measured set-up misses its plan")
     options = parser.parse_args()
+    options.cases = [name for name in CASES if any(name in CHOICES[choice] for choice in options.cases)]
+    if options.rented_seconds < 1 or not 0 <= options.keys < 2**31:
+        parser.error("--rented-seconds must be at least 1, and --keys from 0 to 2147483647")
     if min(options.rounds, options.seconds - 0.001, options.disk_gb) <= 0 or options.warm_seconds < 0:
         parser.error("--rounds, --seconds and --disk-gb must be above 0, and --warm-seconds must not be below")
     if options.sustained_seconds < 1 or options.sustained_gb < 1:
@@ -265,9 +289,10 @@ def parse(description: str) -> argparse.Namespace:
     return options
 
 
-def prepare(options: argparse.Namespace) -> tuple[Tools, dict]:
-    """Checks the tools, and fetches Kafka's jars. Returns the tools, and the conditions of the sitting."""
-    needs_jars = "java" in options.cases or any(SYSTEMS[name].server == "kafka" for name in options.systems)
+def prepare(options: argparse.Namespace) -> tuple[Tools, dict[str, list], dict]:
+    """Checks the tools, and fetches Kafka's jars. Returns the tools, the libraries' commands, and the conditions."""
+    has_kafka = any(SYSTEMS[name].server == "kafka" for name in options.systems)
+    needs_jars = has_kafka or any("java" in (name, CASES[name].library) for name in options.cases)
     for program in [options.java, "mvn"] * needs_jars + ["kcat"] * ("librdkafka" in options.cases):
         if not shutil.which(program):
             raise Failure(f"{program} is missing; install it, or choose --systems and --cases that do not need it")
@@ -289,7 +314,7 @@ def prepare(options: argparse.Namespace) -> tuple[Tools, dict]:
         java, version = clusters.fetch_kafka(options.java, options.kafka_version, options.dir)
         conditions["Kafka"] = f"{version} on {run(options.java, '--version').splitlines()[0]}, heaps of 1 GiB"
     conditions["machine"] = machine.describe(options.dir)
-    if options.cases != ["sustained"]:
+    if set(options.cases) & set(CHOICES["standard"]):
         conditions["a run"] = (
             f"{options.seconds:g} s, or {options.disk_gb / len(clusters.NODES):.2g} GB of values if that comes first"
         )
@@ -297,7 +322,28 @@ def prepare(options: argparse.Namespace) -> tuple[Tools, dict]:
         conditions["`sustained`"] = (
             f"one run of {options.sustained_seconds:g} s; retention keeps {options.sustained_gb:g} GB with all replicas"
         )
-    return Tools(options.highwater, java, options.dir, options.port), conditions
+    commands = prepare_rented(options, java, conditions) if set(options.cases) & set(CHOICES["rented"]) else {}
+    return Tools(options.highwater, java, options.dir, options.port), commands, conditions
+
+
+def prepare_rented(options: argparse.Namespace, java: list[str], conditions: dict) -> dict[str, list]:
+    """Checks the machine, and adds to the conditions. Returns the command of each library that the cases need."""
+    plan, libraries = rented.Plan.of(options), sorted({CASES[name].library for name in options.cases} - {None})
+    rented.remove_abandoned(options.dir)
+    rented.check_machine(len(clusters.NODES) * plan.disk_bytes)
+    # The file system takes up to a tenth of a disk.
+    needed = max(room_bytes(plan, CASES[name].rate or 0, options.rented_seconds) for name in options.cases) / 0.9
+    if needed > plan.disk_bytes:
+        raise Failure(f"a rented run needs --image-gb {needed / 1e9 + 0.05:.1f}, or a lower --rented-seconds")
+    if libraries and not importlib.util.find_spec("matplotlib"):
+        raise Failure("the plot of the rented cases needs the Python package matplotlib; install it")
+    conditions["rented"] = str(plan)
+    conditions["a rented run"] = f"{options.rented_seconds:g} s; records of 1 KiB with {options.keys or 'no'} keys"
+    commands = {library: loads.build(library, java, options.librdkafka, options.dir) for library in libraries}
+    for library, command in commands.items():
+        with loads.started(command, options.dir / f"{library}.log") as program:
+            conditions[f"rented client `{library}`"] = program.version
+    return commands
 
 
 def read_results(file: Path) -> tuple[dict, list[dict]]:
@@ -313,16 +359,22 @@ def read_results(file: Path) -> tuple[dict, list[dict]]:
 
 def sit(options: argparse.Namespace) -> bool:
     """Runs the rounds that the file of results lacks. Returns whether it ran them all."""
-    tools, conditions = prepare(options)
+    tools, commands, conditions = prepare(options)
     if not options.results.exists():
         options.results.write_text(json.dumps({"conditions": conditions}) + "\n")
     earlier, rounds = read_results(options.results)
-    if differing := [name for name, value in conditions.items() if earlier.get(name) != value]:
+    if differing := [name for name, value in conditions.items() if earlier.get(name, value) != value]:
         raise Failure(f"{options.results} has other conditions ({', '.join(differing)}); give another file")
-    rounds = [result for result in rounds if "failure" not in result]
-    options.results.write_text("".join(json.dumps(line) + "\n" for line in [{"conditions": earlier}, *rounds]))
+
+    def is_repeated(result: dict) -> bool:
+        is_chosen = result["case"] in options.cases and result["system"] in options.systems
+        return is_chosen and ("failure" in result or table.is_cold(result))
+
+    rounds = [result for result in rounds if not is_repeated(result)]
+    lines = [{"conditions": earlier | conditions}, *rounds]
+    options.results.write_text("".join(json.dumps(line) + "\n" for line in lines))
     with tempfile.TemporaryFile(dir=options.dir) as sparse:
-        sitting = Sitting(options, tools, rounds, MemoryWarmer(sparse))
+        sitting = Sitting(options, tools, commands, rounds, MemoryWarmer(sparse))
         sitting.say(f"results go to {options.results}")
         try:
             sitting.run()
@@ -334,8 +386,7 @@ def sit(options: argparse.Namespace) -> bool:
 
 def main(description: str) -> None:
     options = parse(description)
-    for ending in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(ending, signal.default_int_handler)
+    machine.end_on_signals()
     try:
         is_complete = options.table or sit(options)
         conditions, rounds = read_results(options.results)
@@ -346,4 +397,10 @@ def main(description: str) -> None:
     print(text, end="")
     if not options.table:
         options.results.with_name(f"{options.results.stem}-table.md").write_text(text)
+    picture = options.results.with_name(f"{options.results.stem}-latency.svg")
+    try:
+        if plot.write(rounds, picture):
+            print(f"the plot of latency against load is {picture}", file=sys.stderr)
+    except (ImportError, OSError) as error:
+        sys.exit(f"compare: cannot draw the plot: {error}")
     sys.exit(0 if is_complete else 1)
