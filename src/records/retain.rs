@@ -3,13 +3,16 @@
 //! The batch is made anew from its own bytes: each record that stays keeps its bytes, headers included, and the batch
 //! keeps its offsets, its leader epoch and its producer. So a batch may have fewer records than offsets, or none.
 
-use super::batch::{BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, TimestampType};
+use super::batch::{self, BatchHeader, COMPRESSION_BITS, DELETE_HORIZON_BIT, TRANSACTIONAL_BIT, TimestampType};
 use super::builder::assemble;
+use super::compression::Compression;
 use super::encoder::Encoder;
 use super::error::RecordError;
-use super::scan::{KeyMemory, RecordHead, Sink, copy, scan};
+use super::scan::{KeyMemory, RecordHead, Sink, Start, copy, scan};
 use super::varint;
 use bytes::{BufMut, Bytes, BytesMut};
+use highwater_ids::Offset;
+use std::ops::Range;
 
 /// The usual size of a record's length, attributes and timestamp delta.
 const USUAL_START_BYTES: usize = 8;
@@ -86,6 +89,46 @@ pub fn retain(
     Ok(Retained::Changed(assemble(header, &encoder.finish()?)?))
 }
 
+/// Whether [`retain_ranges`] can find the records of this batch by counting them.
+pub fn is_countable(header: &BatchHeader) -> bool {
+    header.has_all_records() && header.compression() == Ok(Compression::None)
+}
+
+/// Appends to `into` the batch with only the records in the ascending ranges. It reads no more than the length of each
+/// other record. Returns false, and appends nothing, if the batch is malformed or not [countable](is_countable).
+pub fn retain_ranges(batch: &[u8], kept: impl Iterator<Item = Range<Offset>>, into: &mut Vec<u8>) -> bool {
+    let begin = into.len();
+    let copy = || {
+        let mut header = BatchHeader::parse(batch).ok().filter(is_countable)?;
+        let (mut body, mut next) = (header.body_of(batch).ok()?, header.base_offset);
+        let (mut count, mut newest_ms) = (0, i64::MIN);
+        into.resize(begin + batch::HEADER_BYTES, 0);
+        for offset in kept.flat_map(|range| range.start.max(header.base_offset).0..range.end.min(header.end_offset()).0)
+        {
+            for _ in next.0..offset {
+                let length = usize::try_from(varint::take_int(&mut body)?).ok()?;
+                body = body.get(length..)?;
+            }
+            let start = Start::parse(body)?;
+            let (found, timestamp_ms) = start.offset_and_time(&header).filter(|(found, _)| found.0 == offset)?;
+            into.extend_from_slice(body.split_off(..start.size)?);
+            (next, count, newest_ms) = (found + 1, count + 1, newest_ms.max(timestamp_ms));
+        }
+        header.batch_length = i32::try_from(into.len() - begin - batch::LENGTH_OVERHEAD).ok()?;
+        (header.record_count, header.max_timestamp_ms) = (count, newest_ms);
+        let rest = &mut into[begin..];
+        rest[..batch::HEADER_BYTES].copy_from_slice(&header.encode());
+        let crc = batch::compute_crc(rest);
+        rest[batch::CRC_AT..batch::ATTRIBUTES_AT].copy_from_slice(&crc.to_be_bytes());
+        (count > 0).then_some(())
+    };
+    let is_done = copy().is_some();
+    if !is_done {
+        into.truncate(begin);
+    }
+    is_done
+}
+
 /// Returns a batch without records in the place of the one with this header. It still tells the offsets, the leader
 /// epoch, and the producer's last sequence. It is no part of a transaction any more, so it needs no marker.
 pub fn without_records(header: &BatchHeader) -> Bytes {
@@ -101,7 +144,6 @@ mod tests {
     use super::*;
     use crate::batch::APPEND_TIME_BIT;
     use crate::builder::BatchBuilder;
-    use crate::compression::Compression;
     use crate::record::{Record, Records};
     use crate::validate::ValidBatches;
     use highwater_ids::*;
@@ -166,6 +208,22 @@ mod tests {
                 assert_eq!((new.record_count, new.max_timestamp_ms), (3, 4_998), "the newest one that stays");
                 assert_eq!(new.delete_horizon_ms(), horizon_ms, "a tombstone is among them");
             }
+        }
+    }
+
+    #[test]
+    fn counting_the_records_gives_the_same_batch_as_reading_them() {
+        let batch = ten(Compression::None);
+        let ranges = || [90..101, 103..105, 109..120].into_iter().map(|range| Offset(range.start)..Offset(range.end));
+        let mut sent = vec![7];
+        assert!(retain_ranges(&batch, ranges().skip(1), &mut sent));
+        assert_eq!(sent[1..], changed(&batch, None, |offset| [103, 104, 109].contains(&offset)));
+
+        let mut malformed = batch.to_vec();
+        malformed[batch::HEADER_BYTES] = 1;
+        for refused in [&malformed[..], &ten(Compression::Lz4), &changed(&batch, None, |offset| offset != 102)] {
+            let mut sent = vec![7];
+            assert_eq!((retain_ranges(refused, ranges(), &mut sent), sent), (false, vec![7]));
         }
     }
 
