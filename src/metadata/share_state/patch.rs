@@ -5,8 +5,8 @@
 use super::{RunState, StoredRun, from_steps, to_steps};
 use highwater_ids::Offset;
 use highwater_proto::metadata::ShareState;
-use imbl::OrdMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 pub const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset(i64::MAX);
 
@@ -96,13 +96,27 @@ pub fn joined(mut ranges: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
     ranges
 }
 
-/// Runs without overlaps, by their first offsets. A clone shares the memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoredRuns(OrdMap<Offset, StoredRun>);
+/// The runs in a piece of [`StoredRuns`]. Only the last piece may have fewer.
+const PIECE_RUNS: Range<usize> = 32..128;
+
+/// Ascending runs without overlaps. A clone shares their pieces.
+///
+/// A patch of an ordered group has hundreds of ranges that lie close together. One pass over the pieces that they touch
+/// costs far less than a search in a tree for each.
+#[derive(Clone, Debug, Default)]
+pub struct StoredRuns(Vec<Arc<[StoredRun]>>);
+
+impl PartialEq for StoredRuns {
+    fn eq(&self, other: &StoredRuns) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for StoredRuns {}
 
 impl StoredRuns {
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.0.iter().map(|piece| piece.len()).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -110,7 +124,7 @@ impl StoredRuns {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &StoredRun> {
-        self.0.values()
+        self.0.iter().flat_map(|piece| piece.iter())
     }
 
     /// Returns the parts of the runs that lie within `offsets`.
@@ -129,38 +143,97 @@ impl StoredRuns {
 
     /// Applies a well-formed patch, and drops the runs below `start`.
     pub fn apply(&mut self, patch: &Patch, start: Offset) {
-        patch.ranges.iter().for_each(|range| self.remove(range.clone()));
-        patch.runs.iter().for_each(|run| self.insert(*run));
-        self.remove(Offset::ZERO..start);
+        let mut merge = Merge { start, added: &patch.runs, pieces: Vec::with_capacity(self.0.len()), open: Vec::new() };
+        let mut ranges = &patch.ranges[..];
+        for piece in std::mem::take(&mut self.0) {
+            let (first, end) = (piece[0].first, piece[piece.len() - 1].offsets().end);
+            ranges = &ranges[ranges.partition_point(|range| range.end <= first)..];
+            merge.add_below(first);
+            let is_touched = first < start || ranges.first().is_some_and(|range| range.start <= end);
+            if is_touched || !merge.reuse(&piece) {
+                piece.iter().for_each(|run| merge.keep_outside(*run, &mut ranges));
+            }
+        }
+        merge.add_below(ALL_OFFSETS.end);
+        merge.close();
+        self.0 = merge.pieces;
     }
 
     pub fn remove(&mut self, offsets: Range<Offset>) {
-        if offsets == ALL_OFFSETS {
-            return self.0.clear();
-        }
-        for run in Vec::from_iter(self.overlapping(offsets.clone()).copied()) {
-            self.0.remove(&run.first);
-            let rests = [StoredRun { last: offsets.start + -1, ..run }, StoredRun { first: offsets.end, ..run }];
-            self.0.extend(rests.into_iter().filter(|rest| rest.first <= rest.last).map(|rest| (rest.first, rest)));
-        }
-    }
-
-    /// Joins the run with its neighbours, or the finished records behind a slow one would take ever more runs.
-    fn insert(&mut self, mut run: StoredRun) {
-        if let Some(after) = self.0.get(&run.offsets().end).copied().filter(|after| run.is_continued_by(after)) {
-            self.0.remove(&after.first);
-            run.last = after.last;
-        }
-        if let Some((_, before)) = self.0.get_prev(&run.first).filter(|(_, before)| before.is_continued_by(&run)) {
-            run.first = before.first;
-        }
-        self.0.insert(run.first, run);
+        self.apply(&Patch { ranges: joined(vec![offsets]), runs: Vec::new() }, Offset::ZERO);
     }
 
     fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = &StoredRun> {
         let Range { start, end } = offsets;
-        let from = self.0.get_prev(&start).filter(|(_, run)| run.last >= start).map_or(start, |(first, _)| *first);
-        self.0.range(from..).map(|(_, run)| run).take_while(move |run| start < end && run.first < end)
+        let pieces = &self.0[self.0.partition_point(|piece| piece[piece.len() - 1].last < start)..];
+        let runs = pieces.iter().flat_map(move |piece| &piece[piece.partition_point(|run| run.last < start)..]);
+        runs.take_while(move |run| start < end && run.first < end)
+    }
+}
+
+/// The runs of a state while a patch is applied, from the lowest offset on.
+struct Merge<'a> {
+    start: Offset,
+    /// The runs of the patch that are still to come.
+    added: &'a [StoredRun],
+    pieces: Vec<Arc<[StoredRun]>>,
+    /// The runs that follow the pieces.
+    open: Vec<StoredRun>,
+}
+
+impl Merge<'_> {
+    /// Takes over an unchanged piece, unless it has to be joined with its neighbours.
+    fn reuse(&mut self, piece: &Arc<[StoredRun]>) -> bool {
+        let is_apart = |last: &StoredRun| self.open.len() >= PIECE_RUNS.start && !last.is_continued_by(&piece[0]);
+        let is_reused = piece.len() >= PIECE_RUNS.start && self.open.last().is_none_or(is_apart);
+        if is_reused {
+            self.close();
+            self.pieces.push(piece.clone());
+        }
+        is_reused
+    }
+
+    /// Keeps the parts of an old run that lie in none of the `ranges`, and drops the ranges that it has passed.
+    fn keep_outside(&mut self, mut run: StoredRun, ranges: &mut &[Range<Offset>]) {
+        while let [range, later @ ..] = *ranges
+            && range.start <= run.last
+        {
+            if run.first < range.start {
+                self.add_below(run.first);
+                self.push(StoredRun { last: range.start + -1, ..run });
+            }
+            if run.last < range.end {
+                return;
+            }
+            (run.first, *ranges) = (run.first.max(range.end), later);
+        }
+        self.add_below(run.first);
+        self.push(run);
+    }
+
+    fn add_below(&mut self, end: Offset) {
+        while let [run, later @ ..] = self.added
+            && run.first < end
+        {
+            self.added = later;
+            self.push(*run);
+        }
+    }
+
+    /// Joins the run with its neighbour, or the finished records behind a slow one would take ever more runs.
+    fn push(&mut self, run: StoredRun) {
+        match self.open.last_mut() {
+            _ if run.last < self.start => {}
+            Some(before) if before.is_continued_by(&run) => before.last = run.last,
+            _ => self.open.push(StoredRun { first: run.first.max(self.start), ..run }),
+        }
+    }
+
+    /// Divides the open runs evenly into pieces.
+    fn close(&mut self) {
+        let (runs, count) = (self.open.len(), self.open.len().div_ceil(PIECE_RUNS.end));
+        self.pieces.extend((0..count).map(|piece| self.open[piece * runs / count..(piece + 1) * runs / count].into()));
+        self.open.clear();
     }
 }
 
@@ -169,13 +242,16 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    /// Enough for several pieces.
+    const CELLS: i64 = 600;
+
     /// The state, count and time of each offset from 0 on.
     type Cells = Vec<Option<(RunState, i16, i64)>>;
 
     fn cells() -> impl Strategy<Value = Cells> {
         let states = prop::sample::select(vec![RunState::Available, RunState::Acquired, RunState::Acknowledged]);
         let times = prop::sample::select(vec![0, 0, 0, 5, 1_800_000_000_000]);
-        prop::collection::vec(prop::option::weighted(0.8, (states, 0..2i16, times)), 40)
+        prop::collection::vec(prop::option::weighted(0.8, (states, 0..2i16, times)), CELLS as usize)
     }
 
     fn runs_of(cells: &Cells) -> StoredRuns {
@@ -193,23 +269,46 @@ mod tests {
         runs
     }
 
+    #[test]
+    fn a_patch_copies_only_the_pieces_that_it_touches() {
+        let cell = |at: i16| Some((RunState::Acquired, at % 2, 0));
+        let before = runs_of(&(0..10_000).map(cell).collect());
+        let mut after = before.clone();
+        after.remove(Offset(5_050)..Offset(5_060));
+        let copies = after.0.iter().filter(|piece| !before.0.iter().any(|old| Arc::ptr_eq(old, piece)));
+        assert_eq!((after.len(), copies.count()), (9_990, 1));
+    }
+
+    #[test]
+    fn runs_are_joined_across_pieces() {
+        let cell = |at: i16| Some((RunState::Acquired, at % 2, 0));
+        let before = runs_of(&(0..300).map(cell).collect());
+        for &run in before.iter().skip(1).take(298) {
+            let (mut after, runs) = (before.clone(), vec![StoredRun { delivery_count: 1 - run.delivery_count, ..run }]);
+            after.apply(&Patch { ranges: vec![run.offsets()], runs }, Offset::ZERO);
+            assert_eq!(after.len(), 298, "{run:?}");
+        }
+    }
+
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(100))]
         #[test]
         fn a_patch_replaces_its_ranges_and_nothing_else(
             old in cells(),
             new in cells(),
-            ranges in prop::collection::vec((0..40i64, 0..9i64), 0..6),
-            start in 0..9i64,
+            ranges in prop::collection::vec((0..CELLS, prop_oneof![0..9i64, 0..200i64]), 0..12),
+            start in prop_oneof![0..9i64, 0..CELLS],
         ) {
             let ranges: Vec<_> = ranges.iter().map(|(first, count)| Offset(*first)..Offset(first + count)).collect();
             let patch = runs_of(&new).patch_of(ranges.clone());
             prop_assert_eq!(Patch::decode(&patch.encode()), Some(patch.clone()));
             let mut runs = runs_of(&old);
             runs.apply(&patch, Offset(start));
-            let expected = (0..40).map(|at| {
+            let expected = (0..CELLS).map(|at| {
                 let cells = if ranges.iter().any(|range| range.contains(&Offset(at))) { &new } else { &old };
                 cells[at as usize].filter(|_| at >= start)
             });
+            prop_assert!(runs.0.iter().rev().skip(1).all(|piece| piece.len() >= PIECE_RUNS.start));
             prop_assert_eq!(runs, runs_of(&expected.collect()));
         }
 
