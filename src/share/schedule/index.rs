@@ -10,6 +10,7 @@ use highwater_platform::simulated;
 use highwater_proto::metadata::{ScheduleBlock, ScheduleChunk};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::ops::Range;
 
 /// The most chunks that one step takes records from. Twice as many blocks may be in memory.
 const MERGED_MAX: usize = 512;
@@ -50,17 +51,22 @@ impl Chunk {
         self.stored.records.saturating_sub(self.stored.taken) as usize
     }
 
+    /// Reads the rest of the block that has the record with this number, and the lowest offset in the later blocks.
+    fn read(&self, first: usize, blocks: &mut impl Blocks) -> Result<(Vec<Entry>, Option<i64>), ScheduleError> {
+        let size = block_records();
+        let at = Offset(self.stored.first_block) + (first / size) as i64;
+        let ScheduleBlock { due_ms, offsets, oldest_later } = blocks(at)?;
+        let all = from_steps(&due_ms).zip(from_steps(&offsets).map(Offset));
+        let rest: Vec<Entry> = all.skip(first % size).map(|(due_ms, offset)| Entry { due_ms, offset }).collect();
+        if rest.len() != (self.stored.records as usize).saturating_sub(first).min(size - first % size) {
+            return Err(ScheduleError::Index(at));
+        }
+        Ok((rest, oldest_later))
+    }
+
     fn load(&mut self, blocks: &mut impl Blocks) -> Result<&[Entry], ScheduleError> {
         if self.block.is_none() {
-            let (taken, size) = (self.stored.taken as usize, block_records());
-            let at = Offset(self.stored.first_block) + (taken / size) as i64;
-            let ScheduleBlock { due_ms, offsets, oldest_later } = blocks(at)?;
-            let all = from_steps(&due_ms).zip(from_steps(&offsets).map(Offset));
-            let rest: Vec<Entry> = all.skip(taken % size).map(|(due_ms, offset)| Entry { due_ms, offset }).collect();
-            if rest.len() != self.left().min(size - taken % size) {
-                return Err(ScheduleError::Index(at));
-            }
-            self.block = Some((rest, oldest_later));
+            self.block = Some(self.read(self.stored.taken as usize, blocks)?);
             self.advance(0);
         }
         Ok(self.block.as_ref().map_or(&[], |(rest, _)| rest))
@@ -168,6 +174,42 @@ impl Index {
             }
         }
         Ok(picks)
+    }
+
+    /// Returns up to `count_max` of the first records in the range, in any order, and the place where they end.
+    pub(super) fn upcoming(
+        &self,
+        Range { start, mut end }: Range<Entry>,
+        count_max: usize,
+        blocks: &mut impl Blocks,
+    ) -> Result<(Vec<Entry>, Entry), ScheduleError> {
+        let shorten = |found: &mut Vec<Entry>, end: &mut Entry| {
+            if found.len() > count_max {
+                *end = *found.select_nth_unstable(count_max).1;
+                found.truncate(count_max);
+            }
+        };
+        let fresh = self.fresh.range(start..).take_while(|entry| **entry < end);
+        let mut found: Vec<Entry> = fresh.take(count_max + 1).copied().collect();
+        shorten(&mut found, &mut end);
+        let mut chunks = Vec::from_iter(self.chunks.values());
+        chunks.sort_by_key(|chunk| chunk.stored.next_due_ms);
+        for chunk in chunks {
+            let (mut next, mut last) = (chunk.stored.taken as usize, Entry::first_at(chunk.stored.next_due_ms));
+            while next < chunk.stored.records as usize && last < end {
+                let entries = match &chunk.block {
+                    Some((rest, _)) if next == chunk.stored.taken as usize => rest,
+                    _ => &chunk.read(next, blocks)?.0,
+                };
+                found.extend(entries.iter().filter(|entry| (start..end).contains(*entry)));
+                (next, last) = (next + entries.len(), entries[entries.len() - 1]);
+                if found.len() > count_max + count_max / 2 {
+                    shorten(&mut found, &mut end);
+                }
+            }
+        }
+        shorten(&mut found, &mut end);
+        Ok((found, end))
     }
 
     /// Removes the first of the records that [`Index::due`] has just returned. Returns how many each chunk has lost.
@@ -281,7 +323,7 @@ mod tests {
         index: Index,
         pending: BTreeSet<Entry>,
         blocks: BTreeMap<Offset, ScheduleBlock>,
-        log: std::ops::Range<Offset>,
+        log: Range<Offset>,
         /// The chunks of the last checkpoint, and the steps since.
         journal: (Vec<ScheduleChunk>, Vec<BTreeMap<i64, u32>>),
         now_ms: i64,
@@ -302,6 +344,11 @@ mod tests {
                 }
                 Event::Deliver { wait, count_max } => {
                     *now_ms += wait;
+                    let range = Entry::first_at(*now_ms - 20)..Entry::first_at(*now_ms + 100);
+                    let (mut upcoming, end) = index.upcoming(range.clone(), count_max, &mut read).unwrap();
+                    upcoming.sort_unstable();
+                    assert!(upcoming.iter().eq(pending.range(range.start..end)));
+                    assert!(upcoming.len() == count_max || (upcoming.len() < count_max && end == range.end));
                     let picks = index.due(*now_ms, count_max, &mut read).unwrap();
                     assert_eq!(picks.is_empty(), pending.first().is_none_or(|first| first.due_ms > *now_ms));
                     for (entry, _) in &picks {

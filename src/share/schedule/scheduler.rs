@@ -21,8 +21,10 @@ use std::sync::Arc;
 
 /// The most records in one step.
 const STEP_RECORDS_MAX: usize = 2_000;
-/// A turn reads about this many bytes for new records, and as many for a step. Due records wait meanwhile.
+/// A turn reads about this many bytes, for new records or for those that are due soon. Due records wait meanwhile.
 const TURN_BYTES_MAX: usize = 4 << 20;
+/// A step reads about this many bytes for its own records.
+const STEP_READ_BYTES_MAX: usize = 16 << 20;
 /// A checkpoint is due after this many bytes of the log, because a new leader reads them again.
 const CHECKPOINT_BYTES: usize = 32 << 20;
 /// While memory is short, a partition keeps this many blocks, and only this many fresh records for long.
@@ -48,7 +50,7 @@ pub(super) struct Scheduler {
     pub output: Output,
     /// The bytes that were scanned, and the records that were delivered, since the last checkpoint.
     since_checkpoint: (usize, usize),
-    records: DueRecords,
+    pub records: DueRecords,
     memory: Lease,
     /// The fixed part counts like its replica, because it cannot give way to share groups.
     _fixed_memory: Lease,
@@ -126,7 +128,9 @@ impl Scheduler {
                     return ControlFlow::Break(());
                 }
                 if !self.delivered.remove(&record.offset) {
-                    self.index.add(entry_of(record));
+                    let entry = entry_of(record);
+                    self.index.add(entry);
+                    self.records.offer(entry, record.content());
                 }
                 self.scanned_end = record.offset + 1;
                 ControlFlow::Continue(self.scanned_end)
@@ -150,8 +154,10 @@ impl Scheduler {
         let mut picks = self.index.due(now_ms, STEP_RECORDS_MAX, &mut |at| journal::read_block(&self.source, at))?;
         let (mut batch, mut count) = (BatchBuilder::new(), 0);
         self.records.read_bytes = 0;
-        while let Some((entry, _)) = picks.get(count).filter(|_| self.records.read_bytes < TURN_BYTES_MAX) {
-            if let Some(content) = self.records.content(&self.source, *entry)? {
+        while let Some((entry, _)) = picks.get(count).filter(|_| self.records.read_bytes < STEP_READ_BYTES_MAX) {
+            let content = self.records.content((&*self.source, &self.index), *entry, now_ms)?;
+            // A purge may have ended inside the record's batch.
+            if let Some(content) = content.filter(|_| entry.offset >= self.log_start) {
                 if !batch.is_empty() && batch.size() + RECORD_START_BYTES_MAX + content.len() > bytes_max {
                     break;
                 }
@@ -162,9 +168,20 @@ impl Scheduler {
         picks.truncate(count);
         let Some((last, _)) = picks.last() else { return Ok(None) };
         self.records.forget_through(*last);
+        self.records.trim();
         self.since_checkpoint.1 += count;
         let offsets = picks.iter().map(|(entry, _)| entry.offset).collect();
         Ok(Some(Planned { offsets, taken: self.index.remove(&picks), batch }))
+    }
+
+    /// Whether records that are due soon should be read now.
+    pub(super) fn wants_early_read(&self, now_ms: i64) -> bool {
+        self.has_scanned_old_records() && self.records.wants_early_read(&self.index, now_ms)
+    }
+
+    pub(super) fn read_early(&mut self, now_ms: i64) {
+        self.records.read_early((&*self.source, &self.index), now_ms, TURN_BYTES_MAX);
+        self.records.trim();
     }
 
     /// Makes the batch of a stored step again.

@@ -58,7 +58,7 @@ impl Schedules {
             node,
             peers,
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
-            kept_bytes: Arc::default(),
+            kept: Arc::default(),
             batches: Portion::of(Share::QueueCache, 2),
             delivered: 0.into(),
             log_limit: Default::default(),

@@ -3,13 +3,13 @@
 mod repeat;
 
 use super::clock::ClusterClock;
-use super::due_records::DueRecords;
+use super::due_records::{DueRecords, KeptTotals};
 use super::journal;
 use super::scheduler::{Planned, Scheduler};
 use super::types::{ScheduleError, ScheduleStatistics};
 use crate::lookup::timestamp_at;
 use crate::transfer::{self, SendError, Series};
-use highwater_budget::Portion;
+use highwater_budget::{Portion, Share, pool};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::schedule::PAUSED;
@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, sleep_until, timeout};
@@ -55,7 +55,7 @@ pub(super) struct Shared {
     pub clock: ClusterClock,
     /// The threads that work for schedules.
     pub threads: Arc<Semaphore>,
-    pub kept_bytes: Arc<AtomicUsize>,
+    pub kept: Arc<KeptTotals>,
     /// The memory of the batches that are built or on their way.
     pub batches: Portion,
     pub delivered: AtomicU64,
@@ -196,6 +196,22 @@ impl Task {
                 continue;
             }
             pauses.reset();
+
+            // Read the records that are due soon, in turn with the steps.
+            if let Some((_, now_ms)) = delivery.filter(|_| !is_behind) {
+                let until = clock::now() + STEP_INTERVAL;
+                while scheduler.wants_early_read(now_ms) && clock::now() < until {
+                    (scheduler, ()) = self
+                        .blocking(scheduler, move |it| {
+                            it.read_early(now_ms);
+                            Ok(())
+                        })
+                        .await?;
+                }
+                if scheduler.wants_early_read(now_ms) {
+                    continue;
+                }
+            }
             if !is_behind || is_paused {
                 let until_due = scheduler.index.next_due_ms().zip(now_ms).map(|(due, now)| due.saturating_sub(now));
                 let wait =
@@ -218,7 +234,7 @@ impl Task {
             let _woken_or_not = timeout(TICK, watcher.marked()).await;
         }
         let (source, log) = (self.source.clone(), self.status()?.log_start..end);
-        let records = DueRecords::new(self.shared.kept_bytes.clone());
+        let records = DueRecords::new(self.shared.kept.clone(), pool(Share::QueueCache).charge(0));
         let image = self.shared.peers.image();
         Ok(self.blocking((), move |()| Scheduler::load(source, log, records, &image)).await?.1)
     }
@@ -305,6 +321,10 @@ impl Task {
         behind_for: Duration,
         is_paused: bool,
     ) -> Result<Scheduler, ScheduleError> {
+        if is_paused {
+            scheduler.records.clear();
+        }
+        scheduler.records.trim();
         let (oldest, source) = (scheduler.oldest(), self.source.clone());
         // The last entry stays, so that the next leader goes on with the same producer id.
         let start = [oldest, scheduler.last_entry].into_iter().flatten().fold(scheduler.scanned_end, Offset::min);

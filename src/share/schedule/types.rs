@@ -14,6 +14,13 @@ pub(super) struct Entry {
     pub offset: Offset,
 }
 
+impl Entry {
+    /// Returns the place before all records that are due at this time.
+    pub(super) fn first_at(due_ms: i64) -> Entry {
+        Entry { due_ms, offset: Offset(i64::MIN) }
+    }
+}
+
 /// The reason why a leader has to load its schedule again.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ScheduleError {
