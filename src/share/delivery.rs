@@ -10,7 +10,7 @@ use highwater_ids::Offset;
 use highwater_platform::{clock, threads};
 use highwater_records::batch::{self, BatchAt};
 use highwater_records::leased;
-use highwater_records::retain::{Retained, retain};
+use highwater_records::retain::{Retained, is_countable, retain, retain_ranges};
 use highwater_records::scan::KeyMemory;
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,13 +22,28 @@ const COPIED_BYTES_MAX: usize = 64 << 10;
 const CUT_BYTES_MIN: usize = 4 << 10;
 /// A batch that expands further is sent whole too, because cutting it for each fetch costs more than it saves.
 const CUT_DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+/// Up to so many bytes of uncompressed batches are cut on the thread that serves the fetch. It is hardly more than a copy.
+const CUT_AT_ONCE_BYTES_MAX: usize = 4 << 20;
+
+/// Adjacent batches of one window.
+struct Piece {
+    window: Bytes,
+    sent: Range<usize>,
+    /// Whether their CRCs are known to be right.
+    is_checked: bool,
+}
+
+impl Piece {
+    fn bytes(&self) -> &[u8] {
+        &self.window[self.sent.clone()]
+    }
+}
 
 /// Invariant: batches and locks ascend.
 pub struct Delivery {
     share: Arc<SharePartition>,
     member: Arc<str>,
-    /// Windows, and the bytes in each that are sent.
-    pieces: Vec<(Bytes, Range<usize>)>,
+    pieces: Vec<Piece>,
     /// So many of the first pieces are copies.
     copied: usize,
     last_batch: Option<Offset>,
@@ -54,10 +69,13 @@ impl Delivery {
         if self.last_batch.replace(stretch.batch_offset) != Some(stretch.batch_offset) {
             let is_same = |bytes: &Bytes| bytes.as_ptr_range() == window.bytes.as_ptr_range();
             match self.pieces.last_mut() {
-                Some((bytes, sent)) if is_same(bytes) && sent.end == stretch.batch.start => {
-                    sent.end = stretch.batch.end
+                Some(last) if is_same(&last.window) && last.sent.end == stretch.batch.start => {
+                    last.sent.end = stretch.batch.end;
                 }
-                _ => self.pieces.push((window.bytes.clone(), stretch.batch.clone())),
+                _ => {
+                    let (sent, is_checked) = (stretch.batch.clone(), window.has_keys());
+                    self.pieces.push(Piece { window: window.bytes.clone(), sent, is_checked });
+                }
             }
         }
         match self.acquired.last_mut() {
@@ -70,7 +88,7 @@ impl Delivery {
 
     /// Copies the batches out of their windows, so that those can be freed.
     pub(crate) fn release_windows(&mut self) {
-        for (window, sent) in &mut self.pieces[self.copied..] {
+        for Piece { window, sent, .. } in &mut self.pieces[self.copied..] {
             (*window, *sent) = (Bytes::copy_from_slice(&window[sent.clone()]), 0..sent.end - sent.start);
         }
         self.copied = self.pieces.len();
@@ -80,15 +98,7 @@ impl Delivery {
     /// If that fails, or takes until the deadline, the member gets nothing.
     pub async fn hand_over(mut self, deadline: Instant) -> Option<(Bytes, Vec<Acquired>)> {
         let (rules, confirmation) = self.share.update(|state| (state.rules, self.share.confirmation(state)));
-        let mut batches = match &std::mem::take(&mut self.pieces)[..] {
-            [(window, sent)] if sent.len() > COPIED_BYTES_MAX => window.slice(sent.clone()),
-            pieces => pieces.iter().map(|(window, sent)| &window[sent.clone()]).collect::<Vec<_>>().concat().into(),
-        };
-        if rules.defers() && batch::batches(&batches).flatten().any(|found| is_sparse(&found, &self.acquired)) {
-            let acquired = self.acquired.clone();
-            let memory = pool(Share::Decoding).lease(batches.len() + 2 * leased::scan_bytes(&batches)).await;
-            batches = threads::spawn_blocking(move || (cut(&batches, &acquired), memory)).await.ok()?.0;
-        }
+        let batches = self.take_batches(rules.defers()).await?;
         if rules.is_ordered {
             timeout_at(deadline, confirmation.stored()).await.ok()?.ok()?;
             // A slow write, or a pause of this process, may have used up the locks.
@@ -103,6 +113,32 @@ impl Delivery {
                 .then_some(())?;
         }
         Some((batches, std::mem::take(&mut self.acquired)))
+    }
+
+    /// Joins the pieces. Returns `None` if the node stops meanwhile.
+    async fn take_batches(&mut self, may_cut: bool) -> Option<Bytes> {
+        let pieces = std::mem::take(&mut self.pieces);
+        let (mut has_sparse, mut are_countable, mut scan_bytes) = (false, true, 0);
+        for bytes in pieces.iter().filter(|_| may_cut).map(Piece::bytes) {
+            for found in batch::batches(bytes).flatten().filter(|found| is_sparse(found, &self.acquired)) {
+                (has_sparse, are_countable) = (true, are_countable && is_countable(&found.header));
+                scan_bytes = scan_bytes.max(leased::scan_bytes(found.of(bytes)));
+            }
+        }
+        let bytes: usize = pieces.iter().map(|piece| piece.sent.len()).sum();
+        Some(match &pieces[..] {
+            [only] if !has_sparse && bytes > COPIED_BYTES_MAX => only.window.slice(only.sent.clone()),
+            _ if !has_sparse => pieces.iter().map(Piece::bytes).collect::<Vec<_>>().concat().into(),
+            _ if are_countable && bytes <= CUT_AT_ONCE_BYTES_MAX => cut(&pieces, &self.acquired),
+            _ => {
+                let (acquired, joined) = (self.acquired.clone(), pieces.iter().map(Piece::bytes).collect::<Vec<_>>());
+                // The wait for memory must keep no window alive.
+                let copy = [Piece { window: joined.concat().into(), sent: 0..bytes, is_checked: false }];
+                drop(pieces);
+                let memory = pool(Share::Decoding).lease(bytes + 2 * scan_bytes).await;
+                threads::spawn_blocking(move || (cut(&copy, &acquired), memory)).await.ok()?.0
+            }
+        })
     }
 }
 
@@ -120,30 +156,41 @@ impl Drop for Delivery {
     }
 }
 
-/// Whether less than half of a large batch is acquired.
-fn is_sparse(found: &BatchAt, acquired: &[Acquired]) -> bool {
+/// Returns the acquired offsets of a batch.
+fn acquired_in(found: &BatchAt, acquired: &[Acquired]) -> impl Iterator<Item = Range<Offset>> {
     let (start, end) = (found.header.base_offset, found.header.end_offset());
     let later = acquired[acquired.partition_point(|locked| locked.offsets.end <= start)..].iter();
-    let within = later.map(|locked| locked.offsets.end.min(end) - locked.offsets.start.max(start));
-    found.size >= CUT_BYTES_MIN
-        && 2 * within.take_while(|count| *count > 0).sum::<i64>() < found.header.record_count.into()
+    let within = later.map(move |locked| locked.offsets.start.max(start)..locked.offsets.end.min(end));
+    within.take_while(|offsets| !offsets.is_empty())
+}
+
+/// Whether less than half of a large batch is acquired.
+fn is_sparse(found: &BatchAt, acquired: &[Acquired]) -> bool {
+    let count = || acquired_in(found, acquired).map(|offsets| offsets.end - offsets.start).sum::<i64>();
+    found.size >= CUT_BYTES_MIN && 2 * count() < found.header.record_count.into()
 }
 
 /// Removes the other records from sparse batches, as compaction does. A batch of one key would otherwise travel once
 /// for each of its records. A damaged batch stays whole, so that the client finds its wrong CRC.
-fn cut(batches: &[u8], acquired: &[Acquired]) -> Bytes {
+fn cut(pieces: &[Piece], acquired: &[Acquired]) -> Bytes {
     let is_acquired = |offset: Offset| {
         let locked = acquired.get(acquired.partition_point(|locked| locked.offsets.end <= offset));
         locked.is_some_and(|locked| locked.offsets.contains(&offset))
     };
     let mut sent = Vec::new();
-    for found in batch::batches(batches).map_while(Result::ok) {
-        let (whole, is_cut) = (found.of(batches), is_sparse(&found, acquired) && is_intact(&found, batches));
-        match is_cut.then(|| {
-            retain(whole, CUT_DECOMPRESSED_BYTES_MAX, KeyMemory::Leased, None, |record| is_acquired(record.offset))
-        }) {
-            Some(Ok(Retained::Changed(rest))) => sent.extend_from_slice(&rest),
-            _ => sent.extend_from_slice(whole),
+    for piece in pieces {
+        for found in batch::batches(piece.bytes()).map_while(Result::ok) {
+            let whole = found.of(piece.bytes());
+            let is_cut = is_sparse(&found, acquired) && (piece.is_checked || is_intact(&found, piece.bytes()));
+            if is_cut && retain_ranges(whole, acquired_in(&found, acquired), &mut sent) {
+                continue;
+            }
+            match is_cut.then(|| {
+                retain(whole, CUT_DECOMPRESSED_BYTES_MAX, KeyMemory::Leased, None, |record| is_acquired(record.offset))
+            }) {
+                Some(Ok(Retained::Changed(rest))) => sent.extend_from_slice(&rest),
+                _ => sent.extend_from_slice(whole),
+            }
         }
     }
     sent.into()

@@ -7,7 +7,7 @@ use super::dead_letters::writer::DeadLetterWriter;
 use super::error::ShareError;
 use super::memory;
 use super::partition::{LEASE, Lease, PartitionState, Phase, SharePartition};
-use super::read_ahead::{Found, is_memory_short};
+use super::read_ahead::{Found, Waits, is_memory_short};
 use super::redrive::Redriver;
 use super::state_client::{StateClient, StateError, StateKey, StateRead, StateWrite};
 use super::stored::{Now, StoredState};
@@ -51,8 +51,8 @@ const MEMORY_WAIT: Duration = Duration::from_millis(500);
 const WHOLE_RUNS_MAX: u64 = 128;
 /// How often an ordered group stores the rest of its locks again. A new leader waits at most this much too long.
 const LOCK_REFRESH: Duration = Duration::from_secs(5);
-/// The most threads that read the disk for share groups.
-pub(crate) const DISK_READS_MAX: usize = 4;
+/// The most threads that read the disk for share groups. As many more may decompress.
+const THREADS_MAX: usize = 4;
 /// Attempts follow each other quickly for about as long as a failover takes. Then a warning is logged.
 const QUICK_ATTEMPTS: u32 = 100;
 
@@ -64,13 +64,39 @@ pub(crate) struct Driver {
     pub states: StateClient,
     pub dead_letters: DeadLetterWriter,
     pub redriver: Redriver,
-    pub disk_reads: Arc<Semaphore>,
-    /// The reads for windows that run or wait for memory. A batch may be larger than the read has leased.
-    pub window_reads: Semaphore,
+    /// The threads for jobs that wait only for the disk.
+    pub plain_threads: Threads,
+    /// The threads for jobs that may decompress. A huge key or record can keep all of them waiting for its memory.
+    pub decoding_threads: Threads,
     pub turns: memory::Turns,
     pub log_limit: LogLimit,
     /// Warnings of lost records have their own limit, so that those of retries cannot crowd them out.
     pub loss_log_limit: LogLimit,
+}
+
+/// A bounded number of threads that may block.
+pub(crate) struct Threads {
+    turns: Arc<Semaphore>,
+    /// The reads for windows that run or wait for memory. A batch may be larger than the read has leased.
+    window_reads: Semaphore,
+}
+
+impl Default for Threads {
+    fn default() -> Threads {
+        Threads { turns: Arc::new(Semaphore::new(THREADS_MAX)), window_reads: Semaphore::new(THREADS_MAX) }
+    }
+}
+
+impl Threads {
+    /// Never resolves if the node stops meanwhile.
+    async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let turn = self.turns.clone().acquire_owned().await;
+        // The thread holds the turn, because the driver may end before the job does.
+        match threads::spawn_blocking(move || (job(), turn)).await {
+            Ok((result, _)) => result,
+            Err(_) => std::future::pending().await,
+        }
+    }
 }
 
 type UntilClosed = Result<Infallible, ShareError>;
@@ -124,7 +150,8 @@ impl Driver {
         }
         // A large state takes a while, and fetches need the lock meanwhile.
         let rules = share.update(|state| state.rules);
-        let machine = self.blocking(move || stored.restore(&rules, Now::read(), random::between(0..u64::MAX))).await;
+        let restore = move || stored.restore(&rules, Now::read(), random::between(0..u64::MAX));
+        let machine = self.plain_threads.run(restore).await;
         share.update(|state| {
             (state.machine, state.job) = (machine, job);
             state.machine.adopt_holders(share.leader_epoch);
@@ -182,7 +209,9 @@ impl Driver {
                 };
                 found.or(latest).ok_or(PartitionError::OffsetNotAvailable)
             };
-            match self.blocking(find).await {
+            let is_by_time = matches!(settings.offset_reset, OffsetReset::ByDuration { .. });
+            let threads = if is_by_time { &self.decoding_threads } else { &self.plain_threads };
+            match threads.run(find).await {
                 Ok(found) => return found.offset,
                 Err(error) => self.pause(share, &mut attempts, "find its first offset", error).await,
             }
@@ -244,22 +273,29 @@ impl Driver {
         loop {
             share.wants_read[lane].notified().await;
             let Some(wanted) = share.update(|state| state.disk_reads[lane]) else { continue };
-            let source = share.source.clone();
-            let _turn = self.window_reads.acquire().await;
-            let _memory =
-                tokio::time::timeout(MEMORY_WAIT, pool(Share::QueueCache).lease(wanted.request.max_bytes)).await;
-            let found = self.blocking(move || wanted.run(&source, true)).await;
-            share.update(|state| {
-                match found {
-                    Ok(Found::Window(window)) if wanted.request.read_committed == state.rules.read_committed => {
-                        state.read_ahead.keep(&wanted, window);
-                    }
-                    Ok(_) => {}
-                    Err(error) => state.read_error = Some(error),
+            for (threads, waits) in [(&self.plain_threads, Waits::Disk), (&self.decoding_threads, Waits::Decoding)] {
+                let source = share.source.clone();
+                let _turn = threads.window_reads.acquire().await;
+                let _memory =
+                    tokio::time::timeout(MEMORY_WAIT, pool(Share::QueueCache).lease(wanted.request.max_bytes)).await;
+                let found = threads.run(move || wanted.run(&source, waits)).await;
+                if matches!(found, Ok(Found::Compressed)) {
+                    // The batches are read again, because any number of share partitions may wait for a turn.
+                    continue;
                 }
-                state.disk_reads[lane] = None;
-                state.wake_one();
-            });
+                share.update(|state| {
+                    match found {
+                        Ok(Found::Window(window)) if wanted.request.read_committed == state.rules.read_committed => {
+                            state.read_ahead.keep(&wanted, window, &state.rules);
+                        }
+                        Ok(_) => {}
+                        Err(error) => state.read_error = Some(error),
+                    }
+                    state.disk_reads[lane] = None;
+                    state.wake_one();
+                });
+                break;
+            }
         }
     }
 
@@ -289,6 +325,7 @@ impl Driver {
                 if idle > READ_AHEAD_IDLE || is_memory_short() {
                     state.read_ahead.clear();
                 }
+                state.read_ahead.limit_spares();
                 let is_needed = match memory::spare_bytes(pool(Share::Queues)) {
                     _ if state.phase == Phase::Serving
                         && self.turns.must_wait((&share.group, share.source.id), now) =>
@@ -327,16 +364,6 @@ impl Driver {
     fn is_assigned(&self, share: &SharePartition, id: &str) -> bool {
         let image = self.quorum.image();
         image.share_group(&share.group).is_some_and(|group| group.assigned(id).any(|it| it == share.source.id))
-    }
-
-    /// Runs `job` on a thread that may wait for the disk. Never resolves if the node stops meanwhile.
-    async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let turn = self.disk_reads.clone().acquire_owned().await;
-        // The thread holds the turn, because the driver may end before the job does.
-        match threads::spawn_blocking(move || (job(), turn)).await {
-            Ok((result, _)) => result,
-            Err(_) => std::future::pending().await,
-        }
     }
 
     async fn pause(&self, share: &SharePartition, attempts: &mut u32, task: &str, error: impl Display) {

@@ -4,7 +4,7 @@ use super::claim::Claim;
 use super::delivery::Delivery;
 use super::error::ShareError;
 use super::partition::{PartitionState, Phase, SharePartition};
-use super::read_ahead::{Found, SCATTERED_READ_BYTES, may_lend_windows};
+use super::read_ahead::{Found, SCATTERED_READ_BYTES, Waits, may_lend_windows};
 use super::types::Rules;
 use highwater_ids::Offset;
 use highwater_platform::bugs::{self, Bug};
@@ -211,12 +211,13 @@ fn acquire(
             }
         }
     }
+    state.read_ahead.limit_spares();
     if !may_lend_windows() {
         delivery.release_windows();
     }
     let first_available = state.machine.runs().available_from(Offset::ZERO).next().map(|run| run.offsets.start);
     let wanted = first_available.into_iter().chain(state.machine.runs().first_stranded());
-    state.read_ahead.trim(wanted.fold(state.machine.end(), Offset::min));
+    state.read_ahead.trim(wanted.fold(state.machine.end(), Offset::min), state.machine.runs(), &rules);
     Ok(progress)
 }
 
@@ -235,13 +236,13 @@ fn read(
     if state.disk_reads[lane].is_some() {
         return Ok(Some(Progress::Reading));
     }
-    let found = if may_read_here { wanted.run(&share.source, false)? } else { Found::OnDisk };
+    let found = if may_read_here { wanted.run(&share.source, Waits::None)? } else { Found::OnDisk };
     Ok(match found {
         Found::Window(window) => {
-            state.read_ahead.keep(&wanted, window);
+            state.read_ahead.keep(&wanted, window, &state.rules);
             None
         }
-        Found::OnDisk => {
+        Found::OnDisk | Found::Compressed => {
             state.disk_reads[lane] = Some(wanted);
             share.wants_read[lane].notify_one();
             Some(Progress::Reading)

@@ -11,6 +11,7 @@
 //! | file | job |
 //! |---|---|
 //! | `machine`, `runs`, `stored` | the state of each unfinished record, and its stored form; pure |
+//! | `range_list` | the sorted list that holds the runs; pure |
 //! | `claim`, `key_lines` | the records that one fetch may take; the records of each key, in an ordered group; pure |
 //! | `acknowledgements` | checks the ranges that a client sent; pure |
 //! | `sessions` | share sessions and their epochs; pure |
@@ -47,6 +48,7 @@ mod memory;
 #[cfg(test)]
 mod model;
 pub mod partition;
+mod range_list;
 mod read_ahead;
 mod receipts;
 mod redrive;

@@ -2,7 +2,7 @@
 //! group's coordinator asks for that.
 
 use super::dead_letters::writer::DeadLetterWriter;
-use super::driver::{DISK_READS_MAX, Driver};
+use super::driver::{Driver, Threads};
 use super::error::{SessionError, ShareError};
 use super::memory::{PARTITION_BYTES, Turns};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
@@ -28,7 +28,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 
 pub struct ShareParts {
     pub config: Arc<NodeConfig>,
@@ -65,7 +64,6 @@ impl Shares {
         let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
         let redriver = Redriver::new(config.clone(), peers, fits_schemas);
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max, pool(Share::Queues)));
-        let disk_reads = Arc::new(Semaphore::new(DISK_READS_MAX));
         let (log_limit, loss_log_limit) = (LogLimit::default(), LogLimit::default());
         let driver = Driver {
             node: config,
@@ -74,9 +72,9 @@ impl Shares {
             states,
             dead_letters,
             redriver,
-            disk_reads,
+            plain_threads: Threads::default(),
+            decoding_threads: Threads::default(),
             turns: Turns::default(),
-            window_reads: Semaphore::new(DISK_READS_MAX),
             log_limit,
             loss_log_limit,
         };

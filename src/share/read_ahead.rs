@@ -2,15 +2,19 @@
 
 use super::error::ShareError;
 use super::lookup::intact_batches;
+use super::runs::Runs;
 use super::types::Rules;
 use super::window::Window;
 use bytes::Bytes;
 use highwater_budget::{LeasedBytes, Share, pool};
 use highwater_ids::*;
 use highwater_log::partition::reader::Remaining;
+use highwater_records::batch::{self, BatchHeader};
+use highwater_records::compression::Compression;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::request::ReadRequest;
+use std::collections::VecDeque;
 
 /// The bytes of a read of new records.
 const READ_BYTES: usize = 1 << 20;
@@ -18,6 +22,19 @@ const READ_BYTES: usize = 1 << 20;
 const SMALL_READ_BYTES: usize = 128 << 10;
 /// The bytes of a read for a record that has waited. Its neighbours are seldom due at the same time.
 pub(crate) const SCATTERED_READ_BYTES: usize = 32 << 10;
+/// The most bytes, and the most windows, that an ordered group keeps for its unfinished records.
+const SPARE_BYTES_MAX: usize = 8 << 20;
+const SPARE_WINDOWS_MAX: usize = 64;
+
+/// The waits that the thread of a read allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Waits {
+    None,
+    /// The thread may wait for the disk or the bucket.
+    Disk,
+    /// It may also wait for the memory of decompressed records.
+    Decoding,
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedRead {
@@ -31,14 +48,16 @@ pub(crate) enum Found {
     Window(Window),
     /// The read needs a thread that may block.
     OnDisk,
+    /// The read needs a thread that may decompress.
+    Compressed,
     /// A download has begun. The partition's watchers hear of its end.
     InBucket,
     Nothing,
 }
 
 impl WantedRead {
-    /// Reads the log. If it `may_block`, it waits for the disk or the bucket, and decompresses compacted batches.
-    pub(crate) fn run(&self, source: &Partition, may_block: bool) -> Result<Found, ShareError> {
+    pub(crate) fn run(&self, source: &Partition, waits: Waits) -> Result<Found, ShareError> {
+        let may_block = waits != Waits::None;
         if self.needs_keys && !may_block {
             return Ok(Found::OnDisk);
         }
@@ -64,6 +83,9 @@ impl WantedRead {
             }
             Err(_) => return Err(ShareError::NotLeader),
         };
+        if waits == Waits::Disk && batch::batches(&chunk.bytes).flatten().any(|it| self.decompresses(&it.header)) {
+            return Ok(Found::Compressed);
+        }
         let window = Window::new(self.request.offset, &chunk, may_block)
             .and_then(|window| if self.needs_keys { window.map(Window::with_keys).transpose() } else { Ok(window) })
             .map_err(|error| ShareError::Unreadable(format!("a batch in the log cannot be read: {error}")))?;
@@ -74,20 +96,25 @@ impl WantedRead {
             None => Found::Nothing,
         })
     }
+
+    fn decompresses(&self, header: &BatchHeader) -> bool {
+        header.compression() != Ok(Compression::None) && (self.needs_keys || !header.has_all_records())
+    }
 }
 
 /// One window for new records and one for redeliveries, so that a failing record does not push out the new ones.
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     windows: [Option<Window>; 2],
+    /// Former windows of an ordered group, the newest first. Most blocked records are delivered soon after their
+    /// neighbours, but one by one, so each would otherwise cost a read of its batch.
+    spares: VecDeque<Window>,
 }
 
 impl ReadAhead {
     pub(crate) fn window_at(&self, offset: Offset, needs_keys: bool) -> Option<&Window> {
-        self.windows
-            .iter()
-            .flatten()
-            .find(|window| window.offsets.contains(&offset) && (window.has_keys() || !needs_keys))
+        let mut all = self.windows.iter().flatten().chain(&self.spares);
+        all.find(|window| window.offsets.contains(&offset) && (window.has_keys() || !needs_keys))
     }
 
     pub(crate) fn plan(&self, offset: Offset, is_redelivery: bool, epoch: LeaderEpoch, rules: &Rules) -> WantedRead {
@@ -101,21 +128,43 @@ impl ReadAhead {
     }
 
     /// The window counts until the last response with a part of it is sent.
-    pub(crate) fn keep(&mut self, read: &WantedRead, mut window: Window) {
+    pub(crate) fn keep(&mut self, read: &WantedRead, mut window: Window, rules: &Rules) {
         let memory = pool(Share::QueueCache).charge(window.size());
         window.bytes = Bytes::from_owner(LeasedBytes(window.bytes, memory));
-        self.windows[usize::from(read.is_redelivery)] = Some(window);
+        if read.is_redelivery {
+            window.widen();
+        }
+        let former = self.windows[usize::from(read.is_redelivery)].replace(window);
+        self.spare(former, rules);
     }
 
-    /// Drops the windows that end at or below `next`, the first offset that a fetch may want (KAFKA-19389).
-    pub(crate) fn trim(&mut self, next: Offset) {
-        for window in &mut self.windows {
-            window.take_if(|window| window.offsets.end <= next || is_memory_short());
+    /// Gives up the windows that end at or below `next`, the first offset that a fetch may want (KAFKA-19389).
+    pub(crate) fn trim(&mut self, next: Offset, runs: &Runs, rules: &Rules) {
+        for lane in 0..self.windows.len() {
+            let passed = self.windows[lane].take_if(|window| window.offsets.end <= next || is_memory_short());
+            self.spare(passed, rules);
+        }
+        self.spares.retain(|window| runs.overlapping(window.offsets.clone()).next().is_some());
+    }
+
+    /// Drops spare windows until they fit their limits, and leave the pool to those that are needed.
+    pub(crate) fn limit_spares(&mut self) {
+        self.spares.truncate(SPARE_WINDOWS_MAX);
+        let is_full = |spares: &VecDeque<Window>| spares.iter().map(Window::size).sum::<usize>() > SPARE_BYTES_MAX;
+        while !self.spares.is_empty() && (is_full(&self.spares) || !may_lend_windows() || is_memory_short()) {
+            self.spares.pop_back();
         }
     }
 
     pub(crate) fn clear(&mut self) {
-        self.trim(Offset(i64::MAX));
+        *self = ReadAhead::default();
+    }
+
+    fn spare(&mut self, window: Option<Window>, rules: &Rules) {
+        if let Some(window) = window.filter(|_| rules.is_ordered) {
+            self.spares.push_front(window);
+            self.limit_spares();
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The unfinished records of a share partition, as runs of neighbours that have the same state.
 
+use super::range_list::{Item, Place, RangeList};
 use super::types::DeathCause;
 use highwater_ids::Offset;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
@@ -93,6 +94,27 @@ impl Run {
     }
 }
 
+const AVAILABLE_TAG: usize = 0;
+const HELD_TAG: usize = 1;
+
+impl Item for Run {
+    fn offsets(&self) -> &Range<Offset> {
+        &self.offsets
+    }
+
+    fn offsets_mut(&mut self) -> &mut Range<Offset> {
+        &mut self.offsets
+    }
+
+    fn tag(&self) -> Option<usize> {
+        match self.state {
+            State::Available => Some(AVAILABLE_TAG),
+            State::Acquired { .. } | State::Archiving(_) => Some(HELD_TAG),
+            State::Deferred { .. } | State::Blocked => None,
+        }
+    }
+}
+
 /// The number of records in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unfinished {
@@ -128,13 +150,11 @@ impl Unfinished {
     }
 }
 
-/// Invariants: runs are not empty and do not overlap; `counts` is their sum; the four sets hold the starts of the runs
-/// in those states, so that no fetch has to pass 100,000 deferred runs.
+/// Invariants: `counts` is the sum of the runs; the two sets hold the starts of the runs in those states. With them and
+/// the tags, no fetch has to pass 100,000 deferred runs.
 #[derive(Debug, Default)]
 pub(crate) struct Runs {
-    by_start: BTreeMap<Offset, Run>,
-    available: BTreeSet<Offset>,
-    held: BTreeSet<Offset>,
+    list: RangeList<Run>,
     stranded: BTreeSet<(Arc<str>, Offset)>,
     deferred: BTreeSet<(Instant, Offset)>,
     counts: Unfinished,
@@ -146,39 +166,38 @@ impl Runs {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.by_start.len()
+        self.list.len()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Run> {
-        self.by_start.values()
+        self.list.iter()
     }
 
     pub(crate) fn at(&self, offset: Offset) -> Option<&Run> {
-        self.by_start.range(..=offset).next_back().map(|(_, run)| run).filter(|run| run.offsets.end > offset)
+        self.list.find(offset).map(|(_, run)| run).filter(|run| run.offsets.start <= offset)
     }
 
     /// Returns the whole runs that have an offset in `offsets`.
     pub(crate) fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Run> {
         let Range { start, end } = offsets;
-        let from = self.at(start).map_or(start, |run| run.offsets.start);
-        self.by_start.range(from..).map(|(_, run)| run).take_while(move |run| start < end && run.offsets.start < end)
+        self.list.from(start).take_while(move |run| start < end && run.offsets.start < end)
     }
 
     /// Returns the available runs that have an offset at or after `from`.
     pub(crate) fn available_from(&self, from: Offset) -> impl Iterator<Item = &Run> {
-        let first = self.available.range(..=from).next_back().unwrap_or(&from);
-        self.available.range(first..).map(|start| &self.by_start[start]).filter(move |run| run.offsets.end > from)
+        self.list.tagged(AVAILABLE_TAG, if self.counts.available > 0 { from } else { Offset(i64::MAX) })
     }
 
     /// Returns the acquired and the archiving runs.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Run> {
-        self.held.iter().map(|start| &self.by_start[start])
+        self.list.tagged(HELD_TAG, Offset(i64::MIN))
     }
 
     /// Returns the member's stranded runs that begin at or after `from`.
     pub(crate) fn stranded<'a>(&'a self, member: &Arc<str>, from: Offset) -> impl Iterator<Item = &'a Run> + use<'a> {
-        let starts = self.stranded.range((member.clone(), from)..=(member.clone(), Offset(i64::MAX)));
-        starts.map(|(_, start)| &self.by_start[start])
+        let own = || self.stranded.range((member.clone(), from)..=(member.clone(), Offset(i64::MAX)));
+        let starts = if self.stranded.is_empty() { Default::default() } else { own() };
+        starts.filter_map(|(_, start)| self.at(*start))
     }
 
     pub(crate) fn first_stranded(&self) -> Option<Offset> {
@@ -187,19 +206,19 @@ impl Runs {
 
     /// Returns the deferred run whose wait ends first, and that time.
     pub(crate) fn next_due(&self) -> Option<(Instant, Range<Offset>)> {
-        self.deferred.first().map(|(until, start)| (*until, self.by_start[start].offsets.clone()))
+        self.deferred.first().and_then(|(until, start)| Some((*until, self.at(*start)?.offsets.clone())))
     }
 
     /// Adds a run whose offsets are in no other. Only blocked records, and those that one fetch acquired, are joined.
     /// So the halves of a failing run stay apart.
     pub(crate) fn insert(&mut self, run: Run) {
-        if let Some((_, before)) = self.by_start.range_mut(..run.offsets.start).next_back()
+        if matches!(run.state, State::Acquired { .. } | State::Blocked)
+            && let Some((place, before)) = self.list.find(run.offsets.start + -1)
             && before.offsets.end == run.offsets.start
-            && matches!(run.state, State::Acquired { .. } | State::Blocked)
             && (&before.state, before.delivery_count) == (&run.state, run.delivery_count)
         {
             *self.counts.of(&run.state) += run.records();
-            before.offsets.end = run.offsets.end;
+            self.list.set_end(place, run.offsets.end);
         } else {
             self.put(run);
         }
@@ -207,16 +226,27 @@ impl Runs {
 
     /// Removes and returns the parts within `offsets` of the runs that `is_wanted` chooses.
     pub(crate) fn take(&mut self, offsets: Range<Offset>, is_wanted: impl Fn(&Run) -> bool) -> Vec<Run> {
-        let mut taken: Vec<Run> = self.overlapping(offsets.clone()).filter(|run| is_wanted(run)).cloned().collect();
-        for run in &mut taken {
-            self.remove(run);
-            let whole = run.offsets.clone();
-            run.offsets = whole.start.max(offsets.start)..whole.end.min(offsets.end);
-            for rest in [whole.start..run.offsets.start, run.offsets.end..whole.end] {
-                if !rest.is_empty() {
-                    self.put(Run { offsets: rest, ..run.clone() });
-                }
+        let (mut taken, Range { start: mut next, end }) = (Vec::new(), offsets);
+        while next < end
+            && let Some((place, found)) = self.list.find(next).filter(|(_, run)| run.offsets.start < end)
+        {
+            let (from, whole) = (std::mem::replace(&mut next, found.offsets.end), found.offsets.clone());
+            if !is_wanted(found) {
+                continue;
             }
+            let mut run = if whole.start < from {
+                let rest = Run { offsets: from..whole.end, ..found.clone() };
+                *self.counts.of(&rest.state) -= rest.records();
+                self.list.set_end(place, from);
+                rest
+            } else {
+                self.remove(place)
+            };
+            if end < whole.end {
+                self.put(Run { offsets: end..whole.end, ..run.clone() });
+                run.offsets.end = end;
+            }
+            taken.push(run);
         }
         taken
     }
@@ -229,30 +259,25 @@ impl Runs {
     }
 
     fn put(&mut self, run: Run) {
-        let start = run.offsets.start;
         *self.counts.of(&run.state) += run.records();
-        match run.state {
-            State::Available => self.available.insert(start),
-            State::Acquired { .. } | State::Archiving(_) => self.held.insert(start),
-            State::Deferred { until } => self.deferred.insert((until, start)),
-            State::Blocked => true,
-        };
-        self.stranded.extend(run.stranded_with().map(|member| (member.clone(), start)));
-        self.by_start.insert(start, run);
+        if let State::Deferred { until } = run.state {
+            self.deferred.insert((until, run.offsets.start));
+        }
+        if let Some(member) = run.stranded_with() {
+            self.stranded.insert((member.clone(), run.offsets.start));
+        }
+        self.list.insert(run);
     }
 
-    fn remove(&mut self, run: &Run) {
-        let start = run.offsets.start;
+    fn remove(&mut self, place: Place) -> Run {
+        let run = self.list.remove(place);
         *self.counts.of(&run.state) -= run.records();
-        match run.state {
-            State::Available => self.available.remove(&start),
-            State::Acquired { .. } | State::Archiving(_) => self.held.remove(&start),
-            State::Deferred { until } => self.deferred.remove(&(until, start)),
-            State::Blocked => true,
-        };
-        if let Some(member) = run.stranded_with() {
-            self.stranded.remove(&(member.clone(), start));
+        if let State::Deferred { until } = run.state {
+            self.deferred.remove(&(until, run.offsets.start));
         }
-        self.by_start.remove(&start);
+        if let Some(member) = run.stranded_with() {
+            self.stranded.remove(&(member.clone(), run.offsets.start));
+        }
+        run
     }
 }

@@ -15,6 +15,8 @@ use std::ops::Range;
 
 /// A window ends after this many keys, however well its batches are compressed.
 const KEYS_MAX: usize = 1 << 16;
+/// A window ends with the batch in which its keys reach this size, so that other groups get their turns.
+const KEY_BYTES_MAX: usize = 16 << 20;
 
 /// Records without a gap in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,8 +63,11 @@ impl Window {
 
     /// Hashes the keys of the records, which decompresses them.
     pub(crate) fn with_keys(mut self) -> Result<Window, RecordError> {
-        let (mut keys, offsets) = (Vec::new(), &mut self.offsets);
+        let (mut keys, mut key_bytes, offsets) = (Vec::new(), 0, &mut self.offsets);
         for of_batch in self.stretches.chunk_by(|one, next| one.batch == next.batch) {
+            if key_bytes >= KEY_BYTES_MAX {
+                offsets.end = offsets.end.min(of_batch[0].offsets.start);
+            }
             if of_batch[0].offsets.start >= offsets.end {
                 break;
             }
@@ -71,6 +76,7 @@ impl Window {
                     offsets.end = offsets.end.min(record.offset);
                 } else if let Some(key) = record.key.filter(|_| offsets.contains(&record.offset)) {
                     keys.push((record.offset, KeyHash::of(key)));
+                    key_bytes += key.len();
                 }
             })?;
         }
@@ -78,6 +84,13 @@ impl Window {
         Ok(Window { keys: Some(keys), ..self })
     }
 
+    /// Lets the window begin with its first batch, although the read began inside that.
+    pub(crate) fn widen(&mut self) {
+        self.offsets.start =
+            self.stretches.first().map_or(self.offsets.start, |it| it.offsets.start.min(self.offsets.start));
+    }
+
+    /// Such a window has only batches whose CRCs are right.
     pub(crate) fn has_keys(&self) -> bool {
         self.keys.is_some()
     }

@@ -97,7 +97,7 @@ impl Driver {
             };
             simulated::reached("keys read again");
             let source = share.source.clone();
-            let read = self.blocking(move || {
+            let read = self.decoding_threads.run(move || {
                 let (mut keys, mut gone) = (Vec::new(), Vec::new());
                 let offsets = unfinished.iter().flat_map(|run| run.start.0..run.end.0);
                 for_each_head(&source, offsets.map(Offset), |offset, record| match record {
@@ -157,7 +157,7 @@ impl Driver {
             });
             if oldest != known {
                 let source = share.source.clone();
-                times = self.blocking(move || oldest.map(|offset| timestamp_at(&source, offset?))).await;
+                times = self.decoding_threads.run(move || oldest.map(|offset| timestamp_at(&source, offset?))).await;
                 known = oldest;
             }
             let [oldest_deferred_ms, oldest_blocked_ms] = times;
