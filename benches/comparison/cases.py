@@ -7,7 +7,6 @@ import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
-from functools import partial
 
 from . import disks, loads, sick, sustained
 from .clusters import NODES, Cluster
@@ -135,19 +134,22 @@ def sicken(this: Run) -> dict:
 
 def library_defaults(this: Run) -> dict:
     hardware = this.cluster.hardware
-    load = partial(this.program.run, this.cluster.bootstrap, this.topic, this.partitions, this.keys, this.rate)
-    with hardware.capped(hardware.plan.caps):
-        return disks.cost(hardware.disks, partial(load, this.seconds)) | {"caps": asdict(hardware.plan.caps)}
+
+    def load() -> dict:
+        with hardware.capped():
+            return this.program.run(
+                this.cluster.bootstrap, this.topic, this.partitions, this.keys, this.rate, this.seconds
+            )
+
+    return disks.cost(hardware.disks, load) | {"caps": asdict(hardware.plan.caps)}
 
 
 def fixed_batches(records: int) -> Callable[[Run], dict]:
     """These loads are the same on every machine, so their disks keep the full caps."""
 
     def client(this: Run) -> dict:
-        hardware = this.cluster.hardware
         options = ["--rate", this.rate, "--batch-records", records, "--warm-up", "0s", *this.duration()]
-        with hardware.capped(hardware.plan.full_caps):
-            return disks.cost(hardware.disks, partial(this.bench, "produce", *options))
+        return disks.cost(this.cluster.hardware.disks, lambda: this.bench("produce", *options))
 
     return client
 
@@ -161,7 +163,7 @@ def totals(records: int, size: int, seconds: float) -> dict:
 @dataclass(frozen=True)
 class Case:
     client: Callable[[Run], dict]
-    # The cases of a stage share a cluster. "latency" writes little; the others write gigabytes.
+    # The cases of a stage share a cluster. "latency" and "sick" write little; the others write gigabytes.
     stage: str
     systems: tuple[str, ...] = tuple(SYSTEMS)
     partitions: int = 6
@@ -184,19 +186,20 @@ class Case:
 
     @property
     def fills_disk(self) -> bool:
-        return self.stage != "latency" and not self.prepare
+        return self.stage not in ("latency", "sick") and not self.prepare
 
 
-def library_cases(library: str, partitions: int) -> dict[str, Case]:
-    """Returns the case at full speed, and those at shares of its rate."""
-    name = f"{library}-{partitions}"
-    full = Case(library_defaults, "capped", DEFAULT_MODES, partitions, warmed_by=("single", name), library=library)
-    return {name: full} | {
-        f"{name}@{percent}%": replace(
-            full, stage="paced", part_of=name, share=percent / 100, has_one_round=percent != 50
-        )
-        for percent in LOAD_PERCENTS
-    }
+def library_cases(partitions: int) -> dict[str, Case]:
+    """Returns each library's case at full speed, and those at shares of its rate."""
+    cases = {}
+    for library in loads.LIBRARIES:
+        name = f"{library}-{partitions}"
+        full = Case(library_defaults, "capped", DEFAULT_MODES, partitions, warmed_by=("single", name), library=library)
+        paced = replace(full, stage="paced", warmed_by=("single", f"{name}@50%"), part_of=name)
+        cases[name] = full
+        for percent in LOAD_PERCENTS:
+            cases[f"{name}@{percent}%"] = replace(paced, share=percent / 100, has_one_round=percent != 50)
+    return cases
 
 
 def disk_cost_case(partitions: int, rate: int, batch_records: int) -> Case:
@@ -208,15 +211,14 @@ USUAL_MODES = ("kafka", "page-cache", "synced")
 DEFAULT_MODES = ("kafka", "synced", "older")
 # "capped" runs at full speed, and "paced" at fixed rates.
 RENTED_STAGES = ("capped", "paced")
-PARTITION_COUNTS = (6, 100, 1_000)
 LOAD_PERCENTS = (75, 50, 25, 10)
 # `single` comes first, because its many requests warm a JVM fastest.
 CASES = {
     "single": Case(small_requests("single"), "latency"),
     "latency": Case(small_requests("latency"), "latency", rate=2_000),
+    # A cluster may remember its sick node, so this case has one round.
+    "sick": Case(sicken, "sick", DEFAULT_MODES, warmed_by=("single", "latency"), has_one_round=True),
     "many": Case(small_requests("many"), "latency", partitions=1_000, rate=10_000),
-    # A cluster may remember its sick node, so this case comes last in its stage, and has one round.
-    "sick": Case(sicken, "latency", DEFAULT_MODES, warmed_by=("single", "latency"), has_one_round=True),
     "small": Case(large_requests("small", 100), "throughput"),
     "bulk": Case(large_requests("bulk", 1024), "throughput"),
     "consume": Case(consume, "throughput", USUAL_MODES, prepare=fill),
@@ -232,15 +234,13 @@ CASES = {
         warmed_by=("single", "bulk"),
         has_one_round=True,
     ),
-    **{
-        name: case
-        for partitions in PARTITION_COUNTS
-        for library in loads.LIBRARIES
-        for name, case in library_cases(library, partitions).items()
-    },
+    **library_cases(6),
+    **library_cases(100),
     "events": disk_cost_case(6, 1_000, 1),
     "steady": disk_cost_case(100, 15_000, 15),
     "wide": disk_cost_case(100, 20_000, 100),
+    # Deleting a thousand partitions disturbs the next case, so these come last.
+    **library_cases(1_000),
 }
 # The names that `--cases` takes. A case brings those at shares of its rate.
 CHOICES = {

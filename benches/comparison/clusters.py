@@ -80,16 +80,18 @@ class Hardware:
     measured: str
     misses: list[str]
 
-    @contextmanager
-    def capped(self, caps: Caps) -> Iterator[None]:
-        """Afterwards the disks have their full caps, so that creating and deleting topics takes less time."""
+    def limit(self, caps: Caps) -> None:
         for disk in self.disks:
             disk.limit(caps)
+
+    @contextmanager
+    def capped(self) -> Iterator[None]:
+        """Gives the disks their scaled caps. With the full ones, the work between two runs takes less time."""
+        self.limit(self.plan.caps)
         try:
             yield
         finally:
-            for disk in self.disks:
-                disk.limit(self.plan.full_caps)
+            self.limit(self.plan.full_caps)
 
     def free_bytes(self) -> int:
         return min(shutil.disk_usage(disk.directory).free for disk in self.disks)
@@ -124,7 +126,13 @@ class Cluster:
         run(*command, "--create", "--partitions", partitions, "--replication-factor", len(NODES), *options)
         yield name
         run(*command, "--delete")
-        if not wait_until(lambda: machine.disk_bytes(self.directory) < LEFT_BYTES_MAX, 120):
+
+        def is_gone() -> bool:
+            # Kafka removes a thousand empty partitions for longer than it takes to free their bytes.
+            has_partitions = any(self.directory.glob(f"node-*/data/{name}-*"))
+            return not has_partitions and machine.disk_bytes(self.directory) < LEFT_BYTES_MAX
+
+        if not wait_until(is_gone, 300):
             raise Failure("the nodes do not free the disk space of a deleted topic")
         self.wait_until_idle()
 

@@ -2,10 +2,10 @@
 //
 //     disk MOUNT_POINT SIZE_BYTES BYTES_PER_SECOND REQUESTS_PER_SECOND FLUSH_MICROSECONDS
 //
-// The mount has the files `image`, `counters` and `caps`; writing two numbers to the last changes the two rates. Requests
-// are served in their order. Reads and writes draw on the same two token buckets, and a flush takes a fixed time. The
-// program prints a line once it has mounted, and ends with the mount. It speaks the kernel's protocol itself, so that it
-// needs only a C compiler.
+// The mount has the files `image`, `counters` and `caps`; writing two numbers to the last changes the two rates.
+// Requests are served in their order. Reads and writes draw on the same two token buckets, and a flush takes a fixed
+// time. The program prints a line once it has mounted, and ends with the mount. It speaks the kernel's protocol itself,
+// so that it needs only a C compiler.
 
 #define _GNU_SOURCE
 #include <err.h>
@@ -102,7 +102,8 @@ static void serve(const struct fuse_in_header *request) {
     case FUSE_WRITE: {
         const struct fuse_write_in *range = body;
         if (request->nodeid == CAPS) return write_caps(request, range);
-        if (request->nodeid != IMAGE || range->offset + range->size > image_bytes) return respond(request, EIO, NULL, 0);
+        if (request->nodeid != IMAGE || range->offset + range->size > image_bytes)
+            return respond(request, EIO, NULL, 0);
         memcpy(image + range->offset, range + 1, range->size);
         wait_for_caps(range->size);
         written_bytes += range->size, writes++;
@@ -115,7 +116,8 @@ static void serve(const struct fuse_in_header *request) {
     case FUSE_READ: {
         const struct fuse_read_in *range = body;
         if (request->nodeid == COUNTERS) return read_counters(request, range);
-        if (request->nodeid != IMAGE || range->offset + range->size > image_bytes) return respond(request, EIO, NULL, 0);
+        if (request->nodeid != IMAGE || range->offset + range->size > image_bytes)
+            return respond(request, EIO, NULL, 0);
         wait_for_caps(range->size);
         read_bytes += range->size, reads++;
         return respond(request, 0, image + range->offset, range->size);
@@ -133,7 +135,10 @@ static void serve(const struct fuse_in_header *request) {
         return respond(request, 0, &settings, sizeof settings);
     }
     case FUSE_LOOKUP: {
-        uint64_t node = !strcmp(body, "image") ? IMAGE : !strcmp(body, "counters") ? COUNTERS : !strcmp(body, "caps") ? CAPS : 0;
+        uint64_t node = !strcmp(body, "image")      ? IMAGE
+                        : !strcmp(body, "counters") ? COUNTERS
+                        : !strcmp(body, "caps")     ? CAPS
+                                                    : 0;
         struct fuse_entry_out entry = {node, 0, CACHE_SECONDS, CACHE_SECONDS, .attr = attributes(node)};
         return node ? respond(request, 0, &entry, sizeof entry) : respond(request, ENOENT, NULL, 0);
     }
@@ -141,8 +146,10 @@ static void serve(const struct fuse_in_header *request) {
         struct fuse_attr_out found = {CACHE_SECONDS, .attr = attributes(request->nodeid)};
         return respond(request, 0, &found, sizeof found);
     }
-    case FUSE_OPEN:
-        return respond(request, 0, &(struct fuse_open_out){.open_flags = FOPEN_DIRECT_IO}, sizeof(struct fuse_open_out));
+    case FUSE_OPEN: {
+        struct fuse_open_out opened = {.open_flags = FOPEN_DIRECT_IO};
+        return respond(request, 0, &opened, sizeof opened);
+    }
     case FUSE_STATFS:
         return respond(request, 0, &(struct fuse_statfs_out){.st.bsize = PAGE_BYTES}, sizeof(struct fuse_statfs_out));
     case FUSE_FORGET:

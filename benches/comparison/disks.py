@@ -25,8 +25,8 @@ LOOP_CTL_ADD, LOOP_CTL_REMOVE = 0x4C80, 0x4C81
 LOOP_NUMBER_MIN = 500
 BLOCK_BYTES = 4096
 REQUEST_BYTES_MAX = 256 << 10
-# The page cache may hold as many unwritten bytes as the disk writes in this time. At 125 MB/s that is Linux's default for
-# 5 GB of available memory. A much lower bound would cut the write-back of many partitions into small writes.
+# The page cache may hold as many unwritten bytes as the disk writes in this time. At 125 MB/s that is Linux's default
+# for 5 GB of available memory. A much lower bound would cut the write-back of many partitions into small writes.
 DIRTY_SECONDS = 8
 # The device's queue holds as many large requests as the disk writes in this time: 64 at 125 MB/s.
 QUEUE_SECONDS = 0.135

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from . import loads
-from .cases import CASES, PARTITION_COUNTS, SYSTEMS
+from .cases import CASES, SYSTEMS
 from .table import Results, percentile
 
 # The background is transparent. These colours have a contrast of at least 3 : 1 to white and to GitHub's dark page.
@@ -40,12 +40,11 @@ def write(rounds: list[dict], file: Path) -> bool:
     """Returns whether there was anything to draw."""
     results = Results(rounds)
     curves = {
-        (library, partitions, system, name): found
-        for library in loads.LIBRARIES
-        for partitions in PARTITION_COUNTS
+        (case.library, case.partitions, system, name): found
+        for case_name, case in CASES.items()
         for system in LOOKS
         for name in LINES
-        if (found := points(results, f"{library}-{partitions}", system, name))
+        if (found := points(results, case_name, system, name))
     }
     if not curves:
         return False

@@ -13,13 +13,16 @@ from statistics import median
 from .clusters import NODES, Cluster
 from .machine import ENVIRONMENT, Failure
 
-RECORDS_PER_SECOND = 300
+# Each connection sends one record a second. Kafka serves a connection's requests one by one, so with fewer connections
+# the case would measure a growing queue.
+RECORDS_PER_SECOND = 200
 RUNNING_SECONDS, STOPPED_SECONDS = 0.03, 0.3
 HEALTHY_SECONDS, SICK_SECONDS = 8, 25
 # The median with a sick node leaves out this time, in which a cluster may react.
 REACTION_SECONDS = 5
 # A cluster has recovered once its median stays within this factor of the healthy one.
 RECOVERED_FACTOR = 2
+HEALTHY_MS_MAX = 100
 DESCRIBE_QUORUM_KEY = 55
 PROGRESS = re.compile(r"^ *(\d+) s .* p50 +([\d.,]+) ms +p99 +([\d.,]+) ms", re.MULTILINE)
 
@@ -28,7 +31,8 @@ def measure(cluster: Cluster, topic: str) -> dict:
     # A sick controller is another fault.
     node = max(set(NODES) - {active_controller(cluster.tools.port)})
     pid = cluster.pids[NODES.index(node)]
-    load = ["--rate", RECORDS_PER_SECOND, "--warm-up", "0s", "--duration", f"{HEALTHY_SECONDS + SICK_SECONDS}s"]
+    load = ["--rate", RECORDS_PER_SECOND, "--connections", RECORDS_PER_SECOND]
+    load += ["--warm-up", "0s", "--duration", f"{HEALTHY_SECONDS + SICK_SECONDS}s"]
     command = [
         cluster.tools.highwater,
         "bench",
@@ -75,6 +79,8 @@ def figures(seconds: dict[int, tuple[float, float]]) -> dict:
     # A second without acks has no percentiles. Its records have waited for at least that second.
     p50s, p99s = zip(*(seconds.get(n + 1, (1000, 1000)) for n in range(HEALTHY_SECONDS + SICK_SECONDS - 1)))
     healthy, sick = median(p50s[1:HEALTHY_SECONDS]), p50s[HEALTHY_SECONDS:]
+    if healthy > HEALTHY_MS_MAX:
+        raise Failure(f"the median ack took {healthy:,.0f} ms before any node was sick; stop other programs")
     # One slow second among its neighbours is noise.
     smoothed = [median(sick[max(n - 1, 0) : n + 2]) for n in range(len(sick))]
     slow_seconds = max((n + 1 for n, p50 in enumerate(smoothed) if p50 > RECOVERED_FACTOR * healthy), default=0)

@@ -17,11 +17,13 @@ from .machine import TARGET, Failure, MemoryWarmer, path, run
 from .runs import Runner, room_bytes
 
 # Cases with a fixed rate come before all others, because a virtual disk stalls after much memory was freed. Kafka runs
-# its two stages in a row, so that its JVMs stay warm.
+# several stages in a row, so that its JVMs stay warm.
 CLUSTERS = [
     ("highwater", ["latency"]),
     ("older", ["latency"]),
-    ("kafka", ["latency", "throughput"]),
+    ("highwater", ["sick"]),
+    ("older", ["sick"]),
+    ("kafka", ["latency", "sick", "throughput"]),
     ("highwater", ["throughput"]),
     ("older", ["throughput"]),
     ("highwater", ["tls"]),
@@ -94,6 +96,7 @@ class Sitting:
                     raise Failure(
                         f"the set-up misses its plan with {misses}; stop other programs, or give --busy-machine"
                     )
+                cluster.hardware.limit(plan.full_caps)
             for case, system in work:
                 try:
                     self.run_case(runner, case, system)
@@ -268,7 +271,7 @@ def parse(description: str) -> argparse.Namespace:
         help="the JVM for Kafka",
     )
     add("--kafka-version", metavar="VERSION", help="a release from 4.0.0 on (that of the tests)")
-    add = rented.add_options(parser, scale=0.5, image_gb=3).add_argument
+    add = rented.add_options(parser, scale=0.25, image_gb=3).add_argument
     add("--rented-seconds", type=float, default=10, metavar="S", help="length of a run of a rented case (10)")
     add("--keys", type=int, default=0, metavar="N", help="number of random keys of the libraries' records (no keys)")
     add("--librdkafka", type=path, metavar="DIR", help="directory with librdkafka's include and lib (the system's)")

@@ -71,7 +71,11 @@ ROWS: list[tuple[str, str, Figure]] = [
     ("many", "p99 ms", percentile("p99")),
     ("many", "CPU, µs a record", cpu_per_record),
     ("many", "memory, MB", lambda result: result["memory_mb"]),
-    ("sick", f"{sick.RECORDS_PER_SECOND} records/s, p50 ms of all healthy", lambda result: result["healthy_p50_ms"]),
+    (
+        "sick",
+        f"{sick.RECORDS_PER_SECOND} records/s, p50 ms with healthy nodes",
+        lambda result: result["healthy_p50_ms"],
+    ),
     ("sick", "with a node that runs 30 ms in every 330", lambda result: result["sick_p50_ms"]),
     ("sick", "with ÷ without", lambda result: result["sick_p50_ms"] / result["healthy_p50_ms"]),
     ("sick", "p99 ms with it", lambda result: result["sick_p99_ms"]),

@@ -3,14 +3,17 @@
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from statistics import median
+from statistics import mean, median
 
 from . import machine
 
-# JVMs whose compilers take a larger share of the CPU time are not warm.
+# A run in which compilers take a larger share of the CPU time is not warm.
 COMPILER_SHARE_MAX = 0.05
-# JVMs whose cost still falls by more than this factor are not warm.
-IMPROVEMENT_MAX = 1.05
+# On a plateau the compilers take less than this share on average, although they may run first.
+PLATEAU_COMPILER_SHARE_MAX = 0.03
+# On a plateau the cost of a record falls by less than the first factor. A rise beyond the second is noise from other
+# programs, which may hide a fall.
+FALL_MAX, RISE_MAX = 1.05, 1.15
 WINDOW_RUNS_MIN = 2
 HURRIED_NICENESS = -15
 
@@ -33,8 +36,9 @@ def has_plateau(runs: list[dict]) -> bool:
     if len(runs) < 2 * window:
         return False
     costs = [result["cpu_seconds"] / result["total_records"] for result in runs]
-    is_level = median(costs[-2 * window : -window]) <= IMPROVEMENT_MAX * median(costs[-window:])
-    return is_level and median(map(compiler_share, runs[-window:])) <= COMPILER_SHARE_MAX
+    earlier, later = median(costs[-2 * window : -window]), median(costs[-window:])
+    is_level = earlier / FALL_MAX <= later <= earlier * RISE_MAX
+    return is_level and mean(map(compiler_share, runs[-window:])) <= PLATEAU_COMPILER_SHARE_MAX
 
 
 @contextmanager
