@@ -10,7 +10,7 @@ use crate::segment::walk::Walk;
 use bytes::{Bytes, BytesMut};
 use highwater_ids::Offset;
 use highwater_platform::disk::Reach;
-use highwater_records::batch;
+use highwater_records::batch::{self, BatchHeader};
 use std::io;
 
 /// Empty batches that a read from the page cache skips at most, because its thread serves all clients.
@@ -23,7 +23,7 @@ pub(crate) fn strip(bytes: &Bytes) -> (Bytes, u64) {
     let (mut has_empty, mut records) = (false, 0);
     for batch in batches() {
         has_empty |= batch.header.is_empty();
-        records += if batch.header.is_control() { 0 } else { u64::try_from(batch.header.record_count).unwrap_or(0) };
+        records += records_in(&batch.header);
     }
     if !has_empty {
         return (bytes.clone(), records);
@@ -31,6 +31,11 @@ pub(crate) fn strip(bytes: &Bytes) -> (Bytes, u64) {
     let mut rest = BytesMut::with_capacity(bytes.len());
     batches().filter(|batch| !batch.header.is_empty()).for_each(|batch| rest.extend_from_slice(batch.of(bytes)));
     (rest.freeze(), records)
+}
+
+/// Counts the records that a consumer finds in a batch. A marker has none.
+pub(super) fn records_in(header: &BatchHeader) -> u64 {
+    if header.is_control() { 0 } else { u64::try_from(header.record_count).unwrap_or(0) }
 }
 
 /// Returns the offset of the first batch with records between `from` and `upper`. If there is none, returns that of

@@ -7,11 +7,12 @@ use super::view::{Published, View};
 use super::whole_batches;
 use crate::error::ReadError;
 use crate::segment::Segment;
-use crate::segment::walk::LocatedBatch;
+use crate::segment::content::Content;
+use crate::segment::walk::{LocatedBatch, Walk};
 use bytes::Bytes;
 use highwater_ids::*;
 use highwater_platform::disk::Reach;
-use highwater_records::batch::{BatchHeader, batches};
+use highwater_records::batch::{BatchHeader, HEADER_BYTES, batches};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,6 +24,9 @@ const READ_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// is still copied whole.
 const CACHED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+/// Reading the header of a batch of this size costs far less than copying half of that batch in vain.
+const LARGE_BATCH_BYTES: usize = 128 * 1024;
+
 /// The most segments that one read joins.
 const JOINED_SEGMENTS_MAX: usize = 32;
 
@@ -30,7 +34,8 @@ const JOINED_SEGMENTS_MAX: usize = 32;
 #[derive(Clone, Debug, Default)]
 pub struct Chunk {
     pub bytes: Bytes,
-    /// The records in `bytes`, without markers. Counted only for consumers.
+    /// The records in `bytes`, without markers. Only a read for a consumer is sure to count them. Others may leave 0,
+    /// and always do if one of the batches is empty.
     pub records: u64,
     pub rest: Remaining,
     /// Below this offset, compaction may have removed records. Elsewhere a batch begins where the one before it ends.
@@ -117,6 +122,9 @@ impl LogReader {
     ) -> Result<Chunk, ReadError> {
         loop {
             let chunk = self.read_within(reach, from, max_bytes, upper, at_least_one)?;
+            if chunk.records > 0 {
+                return Ok(chunk);
+            }
             let (bytes, records) = empty_batches::strip(&chunk.bytes);
             if !bytes.is_empty() || chunk.bytes.is_empty() {
                 return Ok(Chunk { bytes, records, ..chunk });
@@ -151,7 +159,7 @@ impl LogReader {
             parts.push(next.bytes.clone());
             chunk = next;
         }
-        if parts.len() > 1 { Chunk { bytes: parts.concat().into(), ..chunk } } else { chunk }
+        if parts.len() > 1 { Chunk { bytes: parts.concat().into(), records: 0, ..chunk } } else { chunk }
     }
 
     /// Reads from the newest batches in memory, if all that the limits allow are there.
@@ -309,8 +317,15 @@ fn read_from(
     }
     let there = segment.size().saturating_sub(first.position);
     let max_bytes = if reach == Reach::PageCache { limits.max_bytes.min(CACHED_BYTES_MAX) } else { limits.max_bytes };
-    let length = (first_bytes.max(max_bytes) as u64).min(there) as usize;
-    let mut bytes = segment.content_within(reach)?.read(first_bytes, length, first.position)?;
+    let (content, mut length) =
+        (segment.content_within(reach)?, (first_bytes.max(max_bytes) as u64).min(there) as usize);
+    // On a disk, the reads of headers would be further waits.
+    if reach == Reach::PageCache && first_bytes >= LARGE_BATCH_BYTES {
+        let end = first.position + length as u64;
+        let usable_end = usable_end(&content, first, end, segment.size(), limits.upper).unwrap_or(end);
+        length = (usable_end - first.position) as usize;
+    }
+    let mut bytes = content.read(first_bytes, length, first.position)?;
     let is_cut = reach == Reach::PageCache && bytes.len() < length;
     if bytes.len() < first_bytes {
         return Err(ReadError::Damaged(format!("{} ends at {} bytes", segment.log.name(), bytes.len())));
@@ -330,5 +345,22 @@ fn read_from(
     } else {
         Remaining::AboveLimit
     };
-    Ok(Chunk { bytes, rest, ..Chunk::default() })
+    Ok(Chunk { bytes, records: whole.records.unwrap_or(0), rest, ..Chunk::default() })
+}
+
+/// Walks over large batches, and returns where a read up to `end` can stop: behind the header of the first batch that
+/// it cannot return. That header is needed to check the batch before it. `None` leaves the whole range to the read.
+fn usable_end(content: &Content<'_>, first: &LocatedBatch, end: u64, segment_end: u64, upper: Offset) -> Option<u64> {
+    let (mut walk, mut position) = (Walk::for_search(content, first.end(), segment_end), first.end());
+    while position + (LARGE_BATCH_BYTES / 4) as u64 <= end {
+        let next = walk.step().ok()??;
+        if next.end() > end || next.header.end_offset() > upper {
+            return Some(position + HEADER_BYTES as u64);
+        }
+        if next.header.size() < LARGE_BATCH_BYTES {
+            break;
+        }
+        position = next.end();
+    }
+    None
 }

@@ -1,13 +1,17 @@
 //! Finds the batches that a read may return among the bytes that it took from a segment.
 
+use super::empty_batches::records_in;
 use super::view::View;
 use crate::error::ReadError;
 use crate::segment::batch_check::Place;
 use highwater_ids::Offset;
 use highwater_records::batch::{BatchHeader, HEADER_BYTES, compute_crc};
 
+#[derive(Clone, Copy)]
 pub(super) struct WholeBatches {
     pub bytes: usize,
+    /// Their records, without markers. `None` if compaction has emptied one of the batches.
+    pub records: Option<u64>,
     /// The next batch, if there is one, may not be read yet.
     pub reached_upper: bool,
 }
@@ -15,7 +19,8 @@ pub(super) struct WholeBatches {
 /// Returns the whole batches at the start of `bytes` that end at or below `upper`, up to the first damaged one. Fails
 /// if that leaves none. The offsets are always checked, and CRCs and leader epochs if `checks_all`.
 pub(super) fn find(bytes: &[u8], upper: Offset, view: &View, checks_all: bool) -> Result<WholeBatches, ReadError> {
-    let (mut whole, mut last_position) = (WholeBatches { bytes: 0, reached_upper: false }, 0);
+    let mut whole = WholeBatches { bytes: 0, records: Some(0), reached_upper: false };
+    let mut without_last = whole;
     let mut place = Place { gaps_end: view.gaps_end, ..Place::at(Offset::ZERO) };
     while !whole.reached_upper {
         let rest = &bytes[whole.bytes..];
@@ -23,9 +28,9 @@ pub(super) fn find(bytes: &[u8], upper: Offset, view: &View, checks_all: bool) -
         let base = header.base_offset;
         if whole.bytes > 0 && !place.admits(base) {
             // The batch before may be the wrong one of the two, so it is left out as well.
-            return match last_position {
+            return match without_last.bytes {
                 0 => Err(ReadError::Damaged(format!("a batch has offset {base} where {} belongs", place.next))),
-                bytes => Ok(WholeBatches { bytes, reached_upper: false }),
+                _ => Ok(without_last),
             };
         }
         whole.reached_upper = header.end_offset() > upper;
@@ -35,8 +40,12 @@ pub(super) fn find(bytes: &[u8], upper: Offset, view: &View, checks_all: bool) -
             Err(_) => break,
             Ok(()) => {}
         }
-        (last_position, place.next) = (whole.bytes, header.end_offset());
-        whole = WholeBatches { bytes: whole.bytes + batch.len(), reached_upper: header.end_offset() == upper };
+        (without_last, place.next) = (whole, header.end_offset());
+        whole = WholeBatches {
+            bytes: whole.bytes + batch.len(),
+            records: whole.records.filter(|_| !header.is_empty()).map(|sum| sum + records_in(&header)),
+            reached_upper: header.end_offset() == upper,
+        };
     }
     Ok(whole)
 }

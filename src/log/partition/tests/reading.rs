@@ -3,7 +3,8 @@
 use crate::config::LogConfig;
 use crate::disk::folder::LogFolder;
 use crate::error::ReadError;
-use crate::partition::reader::Remaining;
+use crate::partition::log::PartitionLog;
+use crate::partition::reader::{LogReader, Remaining};
 use crate::testing::{Batch, batches_in, config, new_folder, open, valid};
 use highwater_ids::*;
 use highwater_platform::disk::Reach;
@@ -123,6 +124,55 @@ fn a_shared_thread_copies_a_bounded_piece_and_a_larger_batch_whole() {
     assert_eq!(read(0, 8 << 20), (2 * small.len(), Remaining::AboveLimit), "the rest comes with the next fetch");
     assert_eq!(read(3, 8 << 20), (large.len(), Remaining::AboveLimit));
     assert_eq!(read(4, 8 << 20), (small.len(), Remaining::Nothing));
+}
+
+/// Returns a reader of batches with values of these sizes, which only the page cache has.
+fn cached_log(folder: &LogFolder, value_kib: &[usize]) -> (PartitionLog, LogReader) {
+    let id = TopicPartition::new(TopicId(uuid::Uuid::from_u128(1)), 0);
+    let mut log = folder.log(id, "t", config()).unwrap();
+    for kib in value_kib {
+        log.append_as_leader(&valid(Batch::at(0).value(vec![7; kib << 10]).bytes()), LeaderEpoch(0), 0).unwrap();
+    }
+    log.close().unwrap();
+    drop(log);
+    let log = folder.log(id, "t", config()).unwrap();
+    let reader = log.reader().checking();
+    reader.read(Offset(0), 32 << 20, ALL, true).unwrap();
+    (log, reader)
+}
+
+#[test]
+fn large_batches_give_the_same_chunks_from_the_page_cache_as_from_the_disk() {
+    let (_data, folder) = new_folder(false);
+    let (_log, reader) = cached_log(&folder, &[300, 200, 1, 500, 130, 700, 140, 2]);
+    for (from, upper) in (0..8).flat_map(|from| [2, 5, 8].map(|upper| (from, upper))) {
+        for max in [0, 520 << 10, 1 << 20, 2 << 20] {
+            let [cached, loaded] = [Reach::PageCache, Reach::Disk].map(|reach| {
+                let chunk = reader.read_for_consumer(reach, Offset(from), max, Offset(upper), true).unwrap();
+                assert_eq!(chunk.records, batches_in(&chunk.bytes).len() as u64);
+                (chunk.bytes.len(), chunk.rest)
+            });
+            assert_eq!(cached, loaded, "from {from} to {upper}, within {max} bytes");
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_large_batch_that_does_not_fit_is_not_read() {
+    let bytes_read = || {
+        let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<usize>().unwrap()
+    };
+    let (_data, folder) = new_folder(false);
+    let (_log, reader) = cached_log(&folder, &[512; 3]);
+    for (max, upper) in [(1 << 20, ALL), (2 << 20, Offset(1))] {
+        let before = bytes_read();
+        let chunk = reader.read_within(Reach::PageCache, Offset(0), max, upper, true).unwrap();
+        assert_eq!(batches_in(&chunk.bytes).len(), 1);
+        let read = bytes_read() - before;
+        assert!((512 << 10..528 << 10).contains(&read), "{read} bytes were read");
+    }
 }
 
 /// The bytes that a replica still has to fetch, over segments and within one. The index has a row for every few
