@@ -202,6 +202,14 @@ groups:
         annotations:
           summary: "Changes of metadata are slow to commit on {{ $labels.instance }}."
           runbook: docs/alerts.md#highwatermetadatacommitslow
+      - alert: HighwaterBrokerSlow
+        expr: highwater_slow_follower > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is kept out of the in-sync replicas, because it is far slower than its peers."
+          runbook: docs/alerts.md#highwaterbrokerslow
       - alert: HighwaterFollowerSlow
         expr: max by (namespace, job, follower) (highwater_replication_lag_seconds) > 1
         for: 10m

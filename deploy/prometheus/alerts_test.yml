@@ -251,6 +251,19 @@ tests:
             exp_annotations:
               summary: "Changes of metadata are slow to commit on a."
               runbook: docs/alerts.md#highwatermetadatacommitslow
+  - name: HighwaterBrokerSlow
+    interval: 1m
+    input_series:
+      - {series: 'highwater_slow_follower{job="hw",instance="a"}', values: 0+0x5 1+0x24}
+    alert_rule_test:
+      - {alertname: HighwaterBrokerSlow, eval_time: 8m}
+      - alertname: HighwaterBrokerSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: "hw", instance: "a", severity: "warning"}
+            exp_annotations:
+              summary: "a is kept out of the in-sync replicas, because it is far slower than its peers."
+              runbook: docs/alerts.md#highwaterbrokerslow
   - name: HighwaterFollowerSlow
     interval: 1m
     input_series:

@@ -7,6 +7,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::threads;
+use highwater_replica::canary::report::Canary;
 use highwater_telemetry::health::HealthState;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +35,7 @@ impl Probe {
 pub(crate) struct Probes {
     pub quorum: Quorum,
     pub stop_check: StopCheck,
+    pub canary: Canary,
 }
 
 impl Probes {
@@ -68,6 +70,9 @@ impl Probes {
             0 => Ok("in sync".to_string()),
             _ if probe == Probe::Bootstrap && is_last_resort(&image, me.node) => {
                 Ok("catching up, like all other brokers".to_string())
+            }
+            behind if self.canary.report().is_slow(me.node) => {
+                Err(format!("slow: {behind} replicas on this node are kept out of sync; run highwater doctor"))
             }
             behind => Err(format!("catching up: {behind} replicas on this node are out of sync")),
         }

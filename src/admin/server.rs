@@ -233,7 +233,8 @@ async fn services(
         .with(reflection(&names).build_v1().map_err(broken)?)
         .with(reflection(&names).build_v1alpha().map_err(broken)?)
         .into_router(ready.clone(), metrics);
-    let router = router.with_probes(Probes { quorum: parts.quorum.clone(), stop_check });
+    let canary = parts.local_partitions.canary().clone();
+    let router = router.with_probes(Probes { quorum: parts.quorum.clone(), stop_check, canary });
     // A new health service says SERVING, so correct that before the first call reaches it.
     reporter.set_service_status("", ServingStatus::NotServing).await;
     tokio::spawn(follow_readiness(reporter, names, ready));

@@ -26,6 +26,8 @@ use tokio::sync::broadcast::error::RecvError;
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time to wait until this broker leads no partition that another broker could lead.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time to wait until slow brokers have taken this one's place in the ISRs.
+const STAND_IN_TIMEOUT: Duration = Duration::from_secs(5);
 const FENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl StartedParts {
@@ -35,7 +37,9 @@ impl StartedParts {
         self.wants_shutdown.send_replace(true);
         let epoch = Some(*self.epoch.borrow()).filter(|epoch| *epoch != session::NOT_REGISTERED);
         if let (Some(cluster), Some(epoch)) = (&self.cluster, epoch) {
-            hand_over(&cluster.node.quorum, &cluster.channel, self.config.node_id, epoch).await;
+            let verdicts = self.local_partitions.iter().flat_map(|partitions| partitions.canary().slow_brokers());
+            let slow = Vec::from_iter(verdicts.map(|slow| slow.broker));
+            hand_over(&cluster.node.quorum, &cluster.channel, (self.config.node_id, epoch), &slow).await;
         }
         self.health.stopping("closing ports and logs");
         let (config, health, has_clients) = (self.config.clone(), self.health.clone(), self.client_ports.is_some());
@@ -146,22 +150,45 @@ fn has_leaders_to_hand_over(image: &Image, me: BrokerId) -> bool {
         .any(|p| p.leader == Some(me) && (p.isr.iter().any(active) || p.elr.iter().any(active)))
 }
 
-/// Asks to shut down, and waits until all leaders are handed over or the time is up.
-async fn hand_over(quorum: &Quorum, channel: &Arc<dyn ControllerChannel>, me: BrokerId, epoch: BrokerEpoch) {
-    let mut updates = quorum.subscribe();
+/// Tells whether an ISR needs this broker for its minimum until one of the `slow` brokers has joined it.
+fn waits_for_stand_in(image: &Image, me: BrokerId, slow: &[BrokerId]) -> bool {
+    let mut shared = slow.iter().filter(|broker| image.is_active(**broker)).flat_map(|broker| {
+        image.partitions_on(*broker).filter_map(move |id| Some((broker, image.topic(id.topic)?, image.partition(id)?)))
+    });
+    shared.any(|(broker, topic, p)| {
+        let is_needed =
+            p.isr.contains(&me) && p.isr.len() <= image.effective_min_isr(&topic.name, p.counted_replicas());
+        is_needed && p.leader.is_some() && !p.isr.contains(broker) && !p.adding().contains(broker)
+    })
+}
+
+/// Asks to shut down, and waits until other brokers have taken over or the time is up.
+async fn hand_over(
+    quorum: &Quorum,
+    channel: &Arc<dyn ControllerChannel>,
+    (me, epoch): (BrokerId, BrokerEpoch),
+    slow: &[BrokerId],
+) {
     if let Err(error) = channel.submit(Intent::BeginShutdown { broker: me, epoch }, ASK_TIMEOUT).await {
         logging::warn!(%error, "cannot ask the controller to move this broker's leaders; stopping without that");
         return;
     }
-    let handed_over = async {
-        while has_leaders_to_hand_over(&quorum.image(), me) {
-            if matches!(updates.recv().await, Err(RecvError::Closed)) {
-                return;
-            }
-        }
-    };
+    let stood_in = wait_while(quorum, |image| waits_for_stand_in(image, me, slow));
+    if tokio::time::timeout(STAND_IN_TIMEOUT, stood_in).await.is_err() {
+        logging::warn!(?slow, "a slow broker has not taken this one's place in all in-sync replicas; stopping anyway");
+    }
+    let handed_over = wait_while(quorum, |image| has_leaders_to_hand_over(image, me));
     if tokio::time::timeout(HAND_OVER_TIMEOUT, handed_over).await.is_err() {
         logging::warn!("this broker still leads some partitions after {HAND_OVER_TIMEOUT:?}; stopping anyway");
+    }
+}
+
+async fn wait_while(quorum: &Quorum, holds: impl Fn(&Image) -> bool) {
+    let mut updates = quorum.subscribe();
+    while holds(&quorum.image()) {
+        if matches!(updates.recv().await, Err(RecvError::Closed)) {
+            return;
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Hands the leadership over when the controller has lost its vote, or its disk is far slower than the other voters'.
+//! Hands the leadership over when the controller has lost its vote, or it is far slower than the other voters.
 //!
 //! openraft 0.9 has no leader transfer, and a leader that became a learner leads on for ever. A voter that hears a
 //! leader refuses its vote to others, but not once it has campaigned itself. So the remaining voters are asked to
@@ -10,12 +10,14 @@
 
 use super::node::ClusterMember;
 use highwater_client::peers;
-use highwater_ids::RaftIndex;
+use highwater_controller::fitness::Fitness;
+use highwater_ids::{BrokerId, RaftIndex};
 use highwater_metadata::quorum::status::{QuorumMember, QuorumStatus};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::rules::is_reachable;
 use highwater_proto::cluster::CampaignRequest;
 use highwater_wire::grpc_error;
+use std::sync::Arc;
 use std::time::Duration;
 
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(800);
@@ -26,21 +28,22 @@ const SLOW_FACTOR: u32 = 10;
 const SLOW_LOOKS_MIN: u32 = 5;
 
 pub(crate) struct Handover {
-    heeds_slow_disk: bool,
-    /// The term of the last look, and its looks in a row that found the disk slow.
+    heeds_slowness: bool,
+    fitness: Arc<Fitness>,
+    /// The term of the last look, and its looks in a row that found this node slow.
     slow_looks: (u64, u32),
 }
 
 impl Handover {
-    pub(crate) fn new(heeds_slow_disk: bool) -> Handover {
-        Handover { heeds_slow_disk, slow_looks: (0, 0) }
+    pub(crate) fn new(heeds_slowness: bool, fitness: Arc<Fitness>) -> Handover {
+        Handover { heeds_slowness, fitness, slow_looks: (0, 0) }
     }
 
     /// Asks other voters to elect a leader, if this controller should not lead. Returns whether it did so. If that fails
     /// this node leads on, and tries again at a later look.
     pub(crate) async fn look(&mut self, node: &ClusterMember) -> bool {
         let status = node.quorum.status();
-        let (candidates, reason) = self.candidates(&status, node.me);
+        let (candidates, reason) = self.candidates(&status, node.me, &self.fitness.slow_brokers());
         for candidate in &candidates {
             ask_to_campaign(node, candidate, status.leadership.term, reason).await;
         }
@@ -48,16 +51,24 @@ impl Handover {
     }
 
     /// Returns the voters to ask, in order, and the reason.
-    fn candidates<'a>(&mut self, status: &'a QuorumStatus, me: RaftNodeId) -> (Vec<&'a QuorumMember>, &'static str) {
+    fn candidates<'a>(
+        &mut self,
+        status: &'a QuorumStatus,
+        me: RaftNodeId,
+        slow: &[BrokerId],
+    ) -> (Vec<&'a QuorumMember>, &'static str) {
         let Some(own) = status.members.iter().find(|m| m.voter && m.node == me) else {
             // Voters that lack a part of the log would only raise the term.
             return (voters_that_hold(status, status.last_log_index), "has lost its vote");
         };
-        let (faster, term) = (far_faster_majority(status, own), status.leadership.term);
+        let (faster, term) = (far_faster_majority(status, own, slow), status.leadership.term);
         let before = if self.slow_looks.0 == term { self.slow_looks.1 } else { 0 };
-        let looks = if self.heeds_slow_disk && !faster.is_empty() { before + 1 } else { 0 };
+        let looks = if self.heeds_slowness && !faster.is_empty() { before + 1 } else { 0 };
         self.slow_looks = (term, looks % SLOW_LOOKS_MIN);
-        (if looks == SLOW_LOOKS_MIN { faster } else { Vec::new() }, "has a far slower disk")
+        (
+            if looks == SLOW_LOOKS_MIN { faster } else { Vec::new() },
+            if slow.contains(&me.node) { "is a slow broker" } else { "has a far slower disk" },
+        )
     }
 }
 
@@ -68,12 +79,20 @@ fn voters_that_hold(status: &QuorumStatus, index: RaftIndex) -> Vec<&QuorumMembe
     found
 }
 
-/// Returns the voters that write far faster than the leader, if they can elect and commit without it. They need not
-/// have its last entries, because a busy leader is always ahead.
-fn far_faster_majority<'a>(status: &'a QuorumStatus, leader: &QuorumMember) -> Vec<&'a QuorumMember> {
+/// Returns the voters that are far faster than the leader, if they can elect and commit without it. They need not have
+/// its last entries, because a busy leader is always ahead. `slow` are the slow brokers.
+fn far_faster_majority<'a>(
+    status: &'a QuorumStatus,
+    leader: &QuorumMember,
+    slow: &[BrokerId],
+) -> Vec<&'a QuorumMember> {
     let own_time = leader.write_time.unwrap_or_default();
     let mut faster = voters_that_hold(status, status.committed);
-    faster.retain(|m| m.write_time.is_some_and(|time| own_time >= SLOW_FLUSH_MIN.max(time * SLOW_FACTOR)));
+    let writes_faster =
+        |m: &QuorumMember| m.write_time.is_some_and(|time| own_time >= SLOW_FLUSH_MIN.max(time * SLOW_FACTOR));
+    let is_well =
+        |m: &QuorumMember| !slow.contains(&m.node.node) && m.write_time.is_none_or(|time| time < SLOW_FLUSH_MIN);
+    faster.retain(|m| writes_faster(m) || (slow.contains(&leader.node.node) && is_well(m)));
     if faster.len() > status.members.iter().filter(|m| m.voter).count() / 2 { faster } else { Vec::new() }
 }
 
@@ -112,8 +131,8 @@ mod tests {
         status.members =
             vec![member(4, true, 9), member(1, false, 9), member(3, true, 8), member(2, true, 9), member(5, false, 9)];
         let asked = |status: &QuorumStatus, me: u64| {
-            Handover::new(true)
-                .candidates(status, RaftNodeId::from(me))
+            Handover::new(true, Arc::default())
+                .candidates(status, RaftNodeId::from(me), &[])
                 .0
                 .iter()
                 .map(|m| m.node.node.0)
@@ -128,8 +147,8 @@ mod tests {
     #[test]
     fn a_slow_leader_hands_over_only_if_that_lasts_and_a_majority_is_far_faster() {
         // Returns the looks that hand over. Each look has the write times of the voters, the leader's first.
-        let handovers = |is_enabled, looks: &[&[u64]]| {
-            let mut handover = Handover::new(is_enabled);
+        let beside = |slow: &[BrokerId], is_enabled, looks: &[&[u64]]| {
+            let mut handover = Handover::new(is_enabled, Arc::default());
             let hands_over = |look: &usize| {
                 let members = (1..).zip(looks[*look]).map(|(n, ms)| QuorumMember {
                     node: RaftNodeId::from(n),
@@ -140,13 +159,16 @@ mod tests {
                     ..Default::default()
                 });
                 let status = QuorumStatus { members: members.collect(), ..Default::default() };
-                !handover.candidates(&status, RaftNodeId::from(1)).0.is_empty()
+                !handover.candidates(&status, RaftNodeId::from(1), slow).0.is_empty()
             };
             Vec::from_iter((0..looks.len()).filter(hands_over))
         };
+        let handovers = |is_enabled, looks: &[&[u64]]| beside(&[], is_enabled, looks);
         let (slow, well): (&[u64], &[u64]) = (&[300, 2, 30], &[2, 2, 2]);
         assert_eq!(handovers(true, &[slow; 11]), [4, 9]);
         assert_eq!(handovers(true, &[&[300, 2, 300, 2, 2][..]; 5]), [4]);
+        assert_eq!(beside(&[BrokerId(1)], true, &[well; 5]), [4]);
+        assert!(beside(&[BrokerId(2)], true, &[well; 5]).is_empty());
         assert!(handovers(false, &[slow; 11]).is_empty());
         assert!(handovers(true, &[slow, slow, slow, slow, well, slow]).is_empty());
         for times in [&[300, 2, 31][..], &[99, 1, 1], &[300, 1], &[300]] {

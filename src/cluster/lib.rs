@@ -30,6 +30,7 @@ mod bucket_peers;
 pub mod channel;
 pub mod clocks;
 pub mod confirmation;
+mod delays;
 mod disk_space;
 pub mod format_guard;
 pub mod formation;

@@ -67,7 +67,7 @@ pub fn start(
     let address = listener.local_addr()?;
     let (node, replicas, format) = (recoverer.node.clone(), recoverer.replicas.clone(), recoverer.format.clone());
     let sessions = Sessions::start(node.clone(), controller.clone(), timing, stop.clone());
-    let handover = Handover::new(controller.config.kafka.get(LEADER_HANDOVER_ENABLE));
+    let handover = Handover::new(controller.config.kafka.get(LEADER_HANDOVER_ENABLE), controller.fitness.clone());
     tokio::spawn(membership::run(node.clone(), handover, stop.clone()));
     let elections = controller.clone();
     let elections_stop = stop.clone();

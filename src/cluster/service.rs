@@ -8,7 +8,7 @@ use super::late_attempts::LateAttempts;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
-use super::{disk_space, handicaps, new_address};
+use super::{delays, disk_space, handicaps, new_address};
 use highwater_controller::controller::Controller;
 use highwater_controller::error::ControllerError;
 use highwater_controller::liveness::{self, Verdict};
@@ -189,14 +189,15 @@ impl cluster_server::Cluster for ClusterService {
                             cluster_id: node.cluster.text(),
                             verdict: heartbeat_answer::Verdict::Diverged.into(),
                             fenced: true,
-                            peers_write_micros: None,
+                            ..HeartbeatAnswer::default()
                         })
                     }
                     Ok(beat) => {
                         heard = Some((beat.broker, beat.epoch));
                         let (image, news) = (node.quorum.image(), message.handicaps.as_ref().map(handicaps::decode));
                         let peers = controller.fitness.note(&image, &beat, message.write_micros, news);
-                        Ok(answer_of(&node, sessions.heartbeat(beat).await, peers))
+                        let slow_brokers = slow_brokers(&node, &controller, &beat, &message);
+                        Ok(HeartbeatAnswer { slow_brokers, ..answer_of(&node, sessions.heartbeat(beat).await, peers) })
                     }
                     Err(status) => Err(status),
                 };
@@ -352,6 +353,30 @@ fn checked_beat(node: &ClusterMember, message: &Heartbeat, connection: u64) -> R
     })
 }
 
+/// Passes a heartbeat's delays on to the controller, and returns its verdicts.
+fn slow_brokers(
+    node: &ClusterMember,
+    controller: &Controller,
+    beat: &liveness::Heartbeat,
+    message: &Heartbeat,
+) -> Vec<SlowBroker> {
+    let leadership = node.leadership();
+    if !leadership.is_controller {
+        // This node may be elected before it answers, and an empty list would end the verdicts.
+        return message.slow_brokers.clone();
+    }
+    let (report, heard) =
+        (message.delays.as_ref().map(delays::decode_report), delays::decode_verdicts(&message.slow_brokers));
+    let image = node.quorum.image();
+    delays::encode_verdicts(&controller.fitness.note_delays(
+        &image,
+        beat,
+        (report, &heard),
+        leadership.term,
+        clock::now(),
+    ))
+}
+
 fn answer_of(node: &ClusterMember, verdict: Verdict, peers_write_micros: Option<u32>) -> HeartbeatAnswer {
     use heartbeat_answer::Verdict as Wire;
     let (verdict, fenced) = match verdict {
@@ -359,5 +384,11 @@ fn answer_of(node: &ClusterMember, verdict: Verdict, peers_write_micros: Option<
         Verdict::UnknownEpoch => (Wire::UnknownEpoch, true),
         Verdict::NotController => (Wire::NotController, true),
     };
-    HeartbeatAnswer { cluster_id: node.cluster.text(), verdict: verdict.into(), fenced, peers_write_micros }
+    HeartbeatAnswer {
+        cluster_id: node.cluster.text(),
+        verdict: verdict.into(),
+        fenced,
+        peers_write_micros,
+        slow_brokers: Vec::new(),
+    }
 }

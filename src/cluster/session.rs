@@ -1,7 +1,7 @@
 //! The broker's side of its session: registers this process, then sends heartbeats to the current controller.
 
-use super::handicaps;
 use super::node::ClusterMember;
+use super::{delays, handicaps};
 use highwater_client::peers;
 use highwater_controller::error::PROPOSE_TIMEOUT;
 use highwater_ids::*;
@@ -15,6 +15,7 @@ use highwater_platform::stop::stopped;
 use highwater_proto::cluster::cluster_client::ClusterClient;
 use highwater_proto::cluster::{Heartbeat, HeartbeatAnswer, RegisterRequest, heartbeat_answer, register_answer};
 use highwater_replica::canary::report::Canary;
+use highwater_replica::slow::pauses;
 use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,7 +67,14 @@ enum SessionEnd {
 
 /// Keeps the session up until `stop`. Never gives up: without a controller, waits for one.
 pub async fn run(parts: SessionParts, stop: watch::Receiver<bool>) {
-    Session { parts, stop, registered: false, backoff: BACKOFF, last_warning: None, sent_handicaps: None }.run().await;
+    let canary = parts.canary.clone();
+    let session =
+        Session { parts, stop, registered: false, backoff: BACKOFF, last_warning: None, sent_handicaps: None };
+    // Clients' requests cause no pauses here, because the session runs on the control thread.
+    tokio::select! {
+        () = session.run() => {}
+        () = pauses::watch(&canary) => {}
+    }
 }
 
 struct Session {
@@ -177,7 +185,8 @@ impl Session {
                         }
                         self.backoff.reset();
                         let peers = answer.peers_write_micros.map(|micros| Duration::from_micros(micros.into()));
-                        self.parts.canary.update(|report| report.peers_write_time = peers);
+                        let slow = delays::decode_verdicts(&answer.slow_brokers);
+                        self.parts.canary.update(|report| (report.peers_write_time, report.slow_brokers) = (peers, slow));
                     }
                     Ok(None) => return SessionEnd::Broken(format!("controller {} closed the session", leader.node)),
                     Err(status) => {
@@ -234,6 +243,8 @@ impl Session {
             image_hash,
             write_micros: write_time.map(|time| u32::try_from(time.as_micros()).unwrap_or(u32::MAX)),
             handicaps: has_news.then(|| handicaps::encode(&report.handicaps)),
+            delays: Some(delays::encode_report(&report.delays)),
+            slow_brokers: delays::encode_verdicts(&report.slow_brokers),
         });
     }
 

@@ -16,8 +16,12 @@ configs! {
     CATCH_UP_RATE_MIN: i64 = define("highwater.catch.up.min.bytes.per.second", "8388608", at_least(1));
     /// Free bytes below which a log folder refuses records; -1 means 1 % of its disk, at most 1 GiB.
     DISK_RESERVE_BYTES: Option<u64> = define("highwater.disk.reserve.bytes", "-1", at_least(-1)).dynamic();
-    /// Threads that fdatasync dirty logs in parallel, for each log folder.
+    /// Large flushes that run at once in each log directory; up to 16 times as many small ones run. Unless it is set,
+    /// the number grows with the data threads.
     FLUSH_THREADS: usize = define("highwater.flush.threads", "4", int(1, 64));
+    /// Flushes of up to this size always go through the journal; -1 means 12 KiB on XFS and 24 KiB elsewhere. Raise it
+    /// for a disk that allows fewer than 3,000 writes a second.
+    JOURNAL_FLUSH_BYTES: Option<u64> = define("highwater.journal.flush.bytes", "-1", int(-1, 65_536));
     /// Whether this broker gives up its leaderships while its disk is full or slow, or while it keeps crashing.
     LEADER_HANDOVER_ENABLE: bool = define("highwater.leader.handover.enable", "true", BOOLEAN);
     /// The most idempotent producers that a partition remembers. Half of them may have an open transaction.
@@ -26,6 +30,10 @@ configs! {
     SCRUB_BYTES_PER_SECOND: u64 = define("highwater.scrub.bytes.per.second", "4194304", at_least(0));
     /// From the beginning of one search for damaged records to the beginning of the next.
     SCRUB_INTERVAL: Duration = define("highwater.scrub.interval.ms", "604800000", at_least(1_000));
+    /// Whether this broker leaves the in-sync replicas while it is far slower than its peers, and takes such followers out.
+    SLOW_FOLLOWER_ENABLE: bool = define("highwater.slow.follower.enable", "true", BOOLEAN).dynamic();
+    /// A follower that acknowledges records within this time, beyond what its distance explains, is never slow.
+    SLOW_FOLLOWER_DELAY_MIN: Duration = define("highwater.slow.follower.min.ms", "25", int(1, 60_000)).dynamic();
     /// How long a node keeps folders of partitions that turned out to be unknown when it came back; -1 means for ever.
     STRAY_RETENTION_MS: i64 = define("highwater.stray.retention.ms", "604800000", at_least(-1));
     /// How long an idle producer's sequence state is kept; a node that is short of memory keeps it for five minutes.

@@ -96,7 +96,11 @@ impl PreferredElections {
                 return false;
             };
             let coordinates = image.topic(id.topic).is_some_and(|topic| &*topic.name == OFFSETS_TOPIC);
+            // Each partition of a slow leader holds producers up, and the verdict has taken its time already.
+            let is_urgent = reason == ElectionReason::Drained
+                && partition.leader.is_some_and(|old| self.rules.handicaps.of(old, *id) == Some(Handicap::Slow));
             let stable = match reason {
+                _ if is_urgent => TICK,
                 ElectionReason::Preferred if coordinates => STABLE_COORDINATOR,
                 ElectionReason::Preferred => STABLE,
                 ElectionReason::Drained if partition.leader.is_some_and(|old| !image.is_draining(old)) => {
@@ -105,7 +109,7 @@ impl PreferredElections {
                 _ => Duration::ZERO,
             };
             let settled = now.saturating_duration_since(*since) >= stable;
-            if settled && elections.len() < most {
+            if settled && elections.len() < if is_urgent { ELECTIONS_PER_TICK_MAX } else { most } {
                 elections.push(Election { partition: *id, partition_epoch: partition.partition_epoch, leader, reason });
                 *since = now;
             }
@@ -389,6 +393,20 @@ mod tests {
             }
             assert!(isr.iter().all(|other| of(leader) <= of(*other).max(Some(Recovering))), "case {case} with {isr:?}");
         }
+    }
+
+    #[test]
+    fn a_slow_broker_hands_over_quickly_and_gets_nothing_back() {
+        use highwater_metadata::handicap::Handicaps;
+        let now = highwater_platform::clock::now();
+        let mut image = image_with(&[1, 2]);
+        let id = topic(&mut image, "t", 1, &vec![&[1, 2][..]; 300]);
+        let slow = Handicaps { of_all: Some(Handicap::Slow), ..Handicaps::default() };
+        let mut elections = PreferredElections::default();
+        elections.set_handicaps(ClusterHandicaps([(BrokerId(1), slow.into())].into()), &image, now);
+        assert_eq!(elections.due(&image, now + TICK).len(), 300);
+        (0..300).for_each(|n| edit(&mut image, TopicPartition::new(id, n), |p| p.leader = Some(BrokerId(2))));
+        assert!(elections.due(&image, now + STABLE * 2).is_empty());
     }
 
     #[test]

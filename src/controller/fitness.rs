@@ -1,16 +1,32 @@
 //! Keeps the brokers' reports on their fitness to lead. A new controller has them all after one heartbeat.
 
 use super::liveness::Heartbeat;
+use super::slow_brokers::SlowBrokers;
 use highwater_ids::*;
 use highwater_metadata::handicap::{Handicap, Handicaps};
 use highwater_metadata::image::Image;
+use highwater_metadata::slow_broker::{DelayReport, SlowBroker};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The shortest time between two judgements of all brokers' delays.
+const JUDGE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bound: the registered brokers.
 #[derive(Default)]
-pub struct Fitness(Mutex<BTreeMap<BrokerId, BrokerFitness>>);
+pub struct Fitness {
+    brokers: Mutex<BTreeMap<BrokerId, BrokerFitness>>,
+    /// Of the last term in which this node was the controller.
+    slow: Mutex<Option<TermVerdicts>>,
+}
+
+struct TermVerdicts {
+    term: u64,
+    judged_at: Instant,
+    brokers: SlowBrokers,
+}
 
 struct BrokerFitness {
     epoch: BrokerEpoch,
@@ -33,6 +49,10 @@ impl ClusterHandicaps {
         matches!(worst, Some(Handicap::SlowDisk | Handicap::RefusesWrites))
     }
 
+    pub(crate) fn has_slow_disk(&self, broker: BrokerId) -> bool {
+        self.0.get(&broker).and_then(|handicaps| handicaps.worst()) == Some(Handicap::SlowDisk)
+    }
+
     pub(crate) fn with_bad_disks(&self) -> BTreeSet<BrokerId> {
         self.0.keys().copied().filter(|broker| self.has_bad_disk(*broker)).collect()
     }
@@ -47,7 +67,7 @@ impl Fitness {
         write_micros: Option<u32>,
         handicaps: Option<Handicaps>,
     ) -> Option<u32> {
-        let mut brokers = self.0.lock();
+        let mut brokers = self.brokers.lock();
         brokers.retain(|id, known| image.brokers.get(id).is_some_and(|broker| broker.epoch <= known.epoch));
         let new = || BrokerFitness { epoch: beat.epoch, write_micros, handicaps: Arc::default() };
         let own = brokers.entry(beat.broker).or_insert_with(new);
@@ -61,8 +81,46 @@ impl Fitness {
         times.get(times.len() / 2).copied()
     }
 
+    /// Notes a heartbeat's delays, and the verdicts that its broker has `heard`. Returns the present verdicts. Must be
+    /// called only while this node is the controller of `term`.
+    pub fn note_delays(
+        &self,
+        image: &Image,
+        beat: &Heartbeat,
+        (report, heard): (Option<DelayReport>, &[SlowBroker]),
+        term: u64,
+        now: Instant,
+    ) -> Vec<SlowBroker> {
+        let mut slow = self.slow.lock();
+        slow.take_if(|slow| slow.term != term);
+        let slow = slow.get_or_insert_with(|| TermVerdicts { term, judged_at: now, brokers: SlowBrokers::new(now) });
+        slow.brokers.take_over(heard, image, now);
+        if let Some(report) = report {
+            slow.brokers.note_report(beat.broker, beat.epoch, report);
+        }
+        if now >= slow.judged_at + JUDGE_INTERVAL {
+            slow.judged_at = now;
+            slow.brokers.judge(image, &self.reported_handicaps(), now);
+        }
+        slow.brokers.verdicts().collect()
+    }
+
+    /// Returns the slow brokers that must hand their leaderships over.
+    pub fn slow_brokers(&self) -> Vec<BrokerId> {
+        self.slow.lock().iter().flat_map(|slow| slow.brokers.unfit_to_lead()).collect()
+    }
+
     pub(crate) fn handicaps(&self) -> ClusterHandicaps {
-        let brokers = self.0.lock();
+        let mut all = self.reported_handicaps();
+        for broker in self.slow_brokers() {
+            let handicaps = Arc::make_mut(all.0.entry(broker).or_default());
+            handicaps.of_all = handicaps.of_all.max(Some(Handicap::Slow));
+        }
+        all
+    }
+
+    fn reported_handicaps(&self) -> ClusterHandicaps {
+        let brokers = self.brokers.lock();
         let unfit = brokers.iter().filter(|(_, broker)| *broker.handicaps != Handicaps::default());
         ClusterHandicaps(unfit.map(|(id, broker)| (*id, broker.handicaps.clone())).collect())
     }

@@ -31,7 +31,8 @@
 //!
 //! `capacity` refuses plans that would not fit into the memory of a node.
 //!
-//! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes.
+//! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes. `slow_brokers`
+//! finds those that are far slower than their peers, which also leave the ISRs.
 //!
 //! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
 //! checkpoints of tiered storage, and deletes its garbage. `upgrade` raises the feature level, once `releases` finds
@@ -53,7 +54,7 @@ pub mod controller;
 mod election;
 mod elector;
 pub mod error;
-mod fitness;
+pub mod fitness;
 mod groups;
 mod hold;
 mod isr_change;
@@ -71,6 +72,7 @@ pub mod replica_count;
 pub mod replica_states;
 mod schedules;
 mod shared_barrier;
+mod slow_brokers;
 mod tiers;
 pub mod topics;
 mod unclean;

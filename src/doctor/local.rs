@@ -12,12 +12,13 @@ use highwater_metadata::handicap::Handicap;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::quorum::Quorum;
+use highwater_metadata::slow_broker::SlowBroker;
 use highwater_mirror::sync::copier::Copier;
 use highwater_platform::address::is_loopback;
 use highwater_platform::disk::{self, file_system};
 use highwater_platform::{clock, process, threads};
 use highwater_proto::admin::{
-    AdvertisedListener, CertificateFacts, DirectoryFacts, HangingTransaction, LinkProblem, NodeFacts,
+    AdvertisedListener, CertificateFacts, DirectoryFacts, HangingTransaction, LinkProblem, NodeFacts, SlowFollower,
 };
 use highwater_replica::canary::judge::count_recent;
 use highwater_replica::canary::report::CanaryReport;
@@ -171,6 +172,7 @@ impl LocalNode {
             has_crashed_near_memory_limit: canary.lacked_memory
                 && count_recent(&canary.crashes_ms, clock::wall_ms()) > 0,
             avoids_leading: canary.handicaps.worst().is_some(),
+            slow_followers: canary.slow_brokers.iter().map(slow_follower).collect(),
             is_canary_off: self.config.is_broker && self.config.kafka.get(CANARY_INTERVAL).is_zero(),
             connection_failure: canary.connection_failure.unwrap_or_default(),
             produces_fail: canary.produces_fail,
@@ -265,4 +267,8 @@ impl LocalNode {
             .map(|found| views::transactions::hanging(found, self.config.node_id));
         (report.hanging.len() as u64, first.collect())
     }
+}
+
+fn slow_follower(slow: &SlowBroker) -> SlowFollower {
+    SlowFollower { broker: slow.broker.0, cause: slow.cause.words(), remedy: slow.cause.remedy().into() }
 }

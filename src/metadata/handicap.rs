@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub enum Handicap {
     /// The disk works again, but not for long enough. The replica keeps a leadership, and gets none back.
     Recovering,
+    /// The controller has found the broker slow. No broker reports this one.
+    Slow,
     SlowDisk,
     Crashing,
     /// The disk is full, or the canary cannot write to it.
@@ -19,6 +21,7 @@ impl Handicap {
     pub fn words(self) -> &'static str {
         match self {
             Handicap::Recovering => "had trouble with its disk a moment ago",
+            Handicap::Slow => "is far slower than its peers",
             Handicap::SlowDisk => "has a disk that is far slower than its peers'",
             Handicap::Crashing => "keeps crashing",
             Handicap::RefusesWrites => "has a disk that refuses records",

@@ -49,6 +49,7 @@ pub mod raft;
 pub mod schemas;
 pub mod sets;
 pub mod share_state;
+pub mod slow_broker;
 pub mod streams_group;
 pub mod tier_change;
 pub mod topic_names;

@@ -43,11 +43,15 @@ pub enum Bug {
     ForgetKeyLocks,
     /// A redrive does not remember which letters earlier jobs have used.
     ForgetUsedLetters,
+    /// A leader keeps a slow follower out of an ISR that cannot spare it.
+    EvictNeededFollower,
+    /// A follower's distance does not excuse its delay.
+    IgnoreDistance,
 }
 
 /// The bugs with their names.
 #[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
-pub const NAMES: [(&str, Bug); 18] = [
+pub const NAMES: [(&str, Bug); 20] = [
     ("ack-before-isr", Bug::AckBeforeIsr),
     ("no-truncation", Bug::NoTruncation),
     ("no-fsync", Bug::NoFsync),
@@ -66,6 +70,8 @@ pub const NAMES: [(&str, Bug); 18] = [
     ("renumber-steps", Bug::RenumberSteps),
     ("forget-key-locks", Bug::ForgetKeyLocks),
     ("forget-used-letters", Bug::ForgetUsedLetters),
+    ("evict-needed-follower", Bug::EvictNeededFollower),
+    ("ignore-distance", Bug::IgnoreDistance),
 ];
 
 /// Whether a real node of this build can have deliberate bugs.

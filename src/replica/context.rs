@@ -5,7 +5,8 @@ use super::config::ReplicaConfig;
 use super::contact::Contacts;
 use super::gauges::Gauges;
 use super::leader::isr::Peers;
-use super::throttle::TokenBucket;
+use super::leader::timing::Timings;
+use super::throttle::{self, TokenBucket};
 use arc_swap::ArcSwap;
 use highwater_ids::*;
 use highwater_log::disk::flusher_set::FlusherSet;
@@ -22,7 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, broadcast};
 
-const REPLAYS_AT_ONCE_MAX: usize = 2;
+/// The replays at a time on a small node.
+const REPLAYS_AT_ONCE: usize = 2;
 
 /// Finished passes that a fetcher may lag behind. Beyond that it looks at all its partitions.
 const COMPACTED_MAX: usize = 1_024;
@@ -42,6 +44,10 @@ pub(super) struct ReplicaContext {
     /// Both are `None` on a node without a bucket.
     pub remote: Option<Arc<Remote>>,
     pub remote_fetches: Option<Arc<RemoteFetches>>,
+    /// The brokers that the controller has found slow.
+    pub slow_brokers: ArcSwap<Vec<BrokerId>>,
+    /// The followers' timings that ticks have collected from the partitions. Bound: the registered brokers.
+    pub timings: Mutex<BTreeMap<BrokerId, Timings>>,
     epoch: AtomicI64,
     last_fetches: Mutex<BTreeMap<BrokerId, Instant>>,
     /// Whether a high watermark has moved since the last checkpoint.
@@ -79,6 +85,8 @@ impl ReplicaContext {
             contacts: Contacts::default(),
             fetch_limit: Mutex::new(TokenBucket::new(clock::now())),
             send_limit: Mutex::new(TokenBucket::new(clock::now())),
+            slow_brokers: ArcSwap::default(),
+            timings: Mutex::default(),
             epoch: AtomicI64::new(0),
             last_fetches: Mutex::default(),
             high_watermarks_moved: AtomicBool::new(false),
@@ -86,7 +94,7 @@ impl ReplicaContext {
             ready_released: Notify::new(),
             retention_due: Notify::new(),
             compacted: broadcast::Sender::new(COMPACTED_MAX),
-            replay_turns: Semaphore::new(REPLAYS_AT_ONCE_MAX),
+            replay_turns: Semaphore::new(crate::disk_turns::per_disk(REPLAYS_AT_ONCE, 1)),
         })
     }
 
@@ -202,6 +210,19 @@ impl Peers for NodePeers<'_> {
 
     fn last_seen(&self, broker: BrokerId) -> Option<Instant> {
         self.node.last_fetches.lock().get(&broker).copied()
+    }
+
+    fn is_slow(&self, broker: BrokerId) -> bool {
+        self.node.slow_brokers.load().contains(&broker)
+            && self.image.partition(self.partition).is_some_and(|view| !view.adding().contains(&broker))
+    }
+
+    fn will_stay(&self, broker: BrokerId) -> bool {
+        self.image.brokers.get(&broker).is_some_and(Broker::takes_replicas)
+    }
+
+    fn is_throttled(&self, broker: BrokerId) -> bool {
+        throttle::is_throttled(self.image, self.partition, broker, self.node.broker)
     }
 
     fn would_drop_last_copy(&self, broker: BrokerId) -> bool {

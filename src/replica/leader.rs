@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `membership` decides which followers join and leave the ISR, and `pace` whether producers are too fast. `deletions`
-//! keeps tombstones of compacted topics until every replica has heard of them.
+//! keeps tombstones of compacted topics until every replica has heard of them. `timing` measures the followers' delays,
+//! and `approach` helps a follower with a long delay into the ISR.
 
 use self::backlog::Backlog;
 use self::high_watermark::lowest;
@@ -18,6 +19,7 @@ use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_platform::bugs::{self, Bug};
 use std::time::{Duration, Instant};
 
+mod approach;
 mod backlog;
 mod deletions;
 mod high_watermark;
@@ -26,6 +28,7 @@ mod membership;
 pub(super) mod pace;
 #[cfg(test)]
 mod tests;
+pub(super) mod timing;
 
 /// Pause after a refused proposal, so that the leader does not propose again at each fetch.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
@@ -82,7 +85,9 @@ pub(super) struct LeaderState {
     high_watermark: Offset,
     backlog: Backlog,
     pending: Option<PendingProposal>,
-    /// A follower lags and stays in the ISR only because it is needed. The next tick must look again.
+    /// The bytes that were appended since the timings were last taken.
+    untaken_bytes: u64,
+    /// A follower lags or is slow, and stays in the ISR only because it is needed. The next tick must look again.
     has_needed_laggard: bool,
     not_before: Option<Instant>,
     lag_max: Duration,
@@ -117,6 +122,7 @@ impl LeaderState {
             high_watermark,
             backlog: Backlog::new(ends.log, now),
             pending: None,
+            untaken_bytes: 0,
             has_needed_laggard: false,
             not_before: None,
             lag_max,
@@ -196,6 +202,9 @@ impl LeaderState {
     pub(crate) fn on_append(&mut self, ends: Ends, bytes: usize, now: Instant) -> Effects {
         assert!(ends.log >= self.ends.log, "an append does not shorten the leader's log");
         self.backlog.append(ends.log, bytes as u64, now);
+        self.untaken_bytes += bytes as u64;
+        // Before its first fetch a follower may not know this leader yet.
+        self.others.iter_mut().filter(|p| p.end.is_some()).for_each(|p| p.timer.on_append(ends.log, now));
         self.on_own_ends(ends)
     }
 
@@ -239,18 +248,21 @@ impl LeaderState {
 
     pub(crate) fn on_follower_fetch(&mut self, fetch: FollowerFetch, now: Instant, peers: &dyn Peers) -> Effects {
         let (log_end, is_in_isr) = (self.ends.log, self.is_in_isr(fetch.broker));
-        let Some(progress) = self.others.iter_mut().find(|p| p.broker == fetch.broker) else {
-            return Effects::default();
-        };
+        let Some(at) = self.others.iter().position(|p| p.broker == fetch.broker) else { return Effects::default() };
+        let progress = &mut self.others[at];
         assert!(fetch.end <= log_end, "a fetch that counts begins within the leader's log");
         let start_before = progress.log_start;
-        progress.on_fetch(fetch.broker_epoch, fetch.end, fetch.log_start, now);
+        let delay = progress.on_fetch(fetch.broker_epoch, fetch.end, fetch.log_start, now);
         progress.clean_end = fetch.clean_end;
         progress.sample_catch_up(if is_in_isr { None } else { Some(log_end) }, now);
         let mut effects = self.advance();
         effects.follower_start = fetch.log_start != start_before;
-        if !self.isr.contains(&fetch.broker) || peers.lacks_head(fetch.broker, fetch.log_start) {
+        let may_join = !is_in_isr && !self.keeps_out(fetch.broker, now, peers);
+        if may_join || peers.lacks_head(fetch.broker, fetch.log_start) {
             effects.propose = self.propose_isr(now, peers);
+        }
+        if let Some(delay) = delay.filter(|_| may_join) {
+            self.approach(at, delay, now, peers);
         }
         effects
     }
@@ -281,7 +293,7 @@ impl LeaderState {
             Some(_) => None,
             None => self.propose_isr(now, peers),
         };
-        match bugs::is(Bug::FenceWithoutEpoch) {
+        match self.end_vain_waits(now) || bugs::is(Bug::FenceWithoutEpoch) {
             true => Effects { propose, ..self.advance() },
             false => Effects { propose, ..Effects::default() },
         }
@@ -354,7 +366,7 @@ impl LeaderState {
             return effects;
         }
         let maximal_isr = || self.isr.iter().chain(self.additions());
-        let held = lowest(maximal_isr().map(|broker| self.end_of(*broker)));
+        let held = lowest(maximal_isr().map(|broker| self.end_of(*broker)).chain(self.awaited_ends()));
         if let Some(held) = held.filter(|held| *held > self.high_watermark) {
             assert!(
                 maximal_isr().all(|broker| self.end_of(*broker) >= Some(held)),

@@ -25,8 +25,10 @@
 //! | `folder_watch`, `folder_moves` | the tasks for log folders: space and failures, moves between them |
 //! | `fork_reports` | the task that tells where a log went on after an unclean election |
 //! | `canary/` | this broker's test of itself, and whether it is fit to lead |
+//! | `slow/` | the signs of slow brokers: late followers, and this process's own pauses |
 //! | `tiering/` | uploads, retention and compaction of tiered partitions |
 //! | `deletion` | deletes records on request, and waits for the replicas |
+//! | `disk_turns` | how many jobs of one kind may wait for each disk |
 //! | `replay` | reads a whole internal partition for its coordinator |
 //! | `truncation`, `throttle`, `contact` | decisions about diverging logs, bandwidth and lost brokers |
 //! | `error`, `request`, `status`, `config`, `gauges`, `watcher`, `view` | types that many files use |
@@ -39,6 +41,7 @@ pub mod config;
 mod contact;
 mod context;
 pub mod deletion;
+pub mod disk_turns;
 pub mod error;
 mod fetch;
 mod folder_moves;
@@ -60,6 +63,7 @@ mod recovery_points;
 pub mod registry;
 pub mod replay;
 pub mod request;
+pub mod slow;
 pub mod status;
 pub mod survey;
 pub mod testing;

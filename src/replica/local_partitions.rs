@@ -164,6 +164,10 @@ impl LocalPartitions {
         &self.registry.folders
     }
 
+    pub fn broker(&self) -> BrokerId {
+        self.registry.node.broker
+    }
+
     pub fn canary(&self) -> &Canary {
         &self.registry.canary
     }

@@ -2,6 +2,7 @@
 
 use super::hold;
 use super::registry::PartitionRegistry;
+use super::slow::watch::FollowerWatch;
 use highwater_log::disk::folder::StrayFolder;
 use highwater_metadata::image::hold::HoldPart;
 use highwater_platform::{clock, threads};
@@ -12,17 +13,19 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(250);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Ticks the partitions that asked for it, and those with a broker in their ISR that fell silent.
+/// Ticks the partitions that asked for it, and those with a broker in their ISR that fell silent or was found slow.
 pub(super) async fn tick(registry: Arc<PartitionRegistry>) {
     let mut silent_before = BTreeSet::new();
+    let mut watch = FollowerWatch::new(clock::now());
     loop {
         tokio::time::sleep(TICK).await;
         let now = clock::now();
         let silent: BTreeSet<_> =
             registry.node.silent_for(registry.node.config.lag_time_max, now).into_iter().collect();
-        let fell: Vec<_> = silent.difference(&silent_before).copied().collect();
+        let mut fell: Vec<_> = silent.difference(&silent_before).copied().collect();
+        fell.extend(watch.adopt_verdicts(&registry));
         if !fell.is_empty() {
-            // Idle partitions are on no list. All partitions are searched only here, once when a broker falls silent.
+            // Idle partitions are on no list. All partitions are searched only here, once for each such broker.
             for partition in registry.all() {
                 if partition.relies_on(&fell) {
                     partition.queue_for_tick();
@@ -36,6 +39,7 @@ pub(super) async fn tick(registry: Arc<PartitionRegistry>) {
                 registry.queues.queue_for_tick(partition);
             }
         }
+        watch.report_delays(&registry, now);
     }
 }
 

@@ -52,6 +52,8 @@ metrics! {
         "Starts of this node after a crash, in the last ten minutes.");
     AVOIDS_LEADING = gauge("highwater_avoids_leading", "0 or 1",
         "1 while this broker is in trouble and therefore leaves leadership to healthier replicas.");
+    SLOW_FOLLOWER = gauge("highwater_slow_follower", "0 or 1",
+        "1 while this broker is kept out of the in-sync replicas, because it is far slower than its peers.");
 
     ["traffic"]
     BYTES_IN = counter("highwater_produced_bytes_total", "bytes",

@@ -4,6 +4,7 @@
 mod addresses;
 mod handover;
 mod isolation;
+mod slow_broker;
 mod verdict;
 
 use crate::support::prometheus::{Prometheus, tool};

@@ -19,7 +19,8 @@ pub(crate) fn write(page: &Page, examination: &FindProblemsResponse, local_parti
     }
     let canary = local_partitions.canary().report();
     page.set(&names::RECENT_CRASHES, count_recent(&canary.crashes_ms, clock::wall_ms()) as u64);
-    page.set(&names::AVOIDS_LEADING, u64::from(canary.handicaps.worst().is_some()));
+    page.set(&names::AVOIDS_LEADING, u64::from(canary.avoids_leading(local_partitions.broker())));
+    page.set(&names::SLOW_FOLLOWER, u64::from(canary.is_slow(local_partitions.broker())));
     for (disk, member) in canary.disks.iter().zip(local_partitions.folders().members()) {
         let path = member.path.to_string_lossy();
         if let Some(time) = disk.write_time {

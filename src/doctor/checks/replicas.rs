@@ -3,11 +3,11 @@
 use crate::facts::Facts;
 use highwater_ids::BrokerId;
 use highwater_metadata::image::topics::Partition;
-use highwater_proto::admin::Finding;
 use highwater_proto::admin::Severity::{Critical, Note, Warning};
+use highwater_proto::admin::{Finding, SlowFollower};
 use highwater_text::quoting::operand;
 use highwater_text::words::{counted, listed, named};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Partitions with the same problem, and the brokers that they lack.
@@ -20,6 +20,9 @@ struct Affected<'a> {
 pub(crate) fn replicas(facts: &Facts) -> Vec<Finding> {
     let image = &facts.image;
     let [mut offline, mut lost, mut below_min, mut behind, mut single]: [Affected<'_>; 5] = Default::default();
+    let mut slow: BTreeMap<BrokerId, &SlowFollower> =
+        facts.of_nodes().flat_map(|node| &node.slow_followers).map(|slow| (BrokerId(slow.broker), slow)).collect();
+    slow.retain(|broker, _| image.is_alive(*broker));
     for topic in image.topics.values() {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let name = (topic.name.as_str(), number);
@@ -35,7 +38,11 @@ pub(crate) fn replicas(facts: &Facts) -> Vec<Finding> {
             } else if partition.is_under_replicated() {
                 let is_enough =
                     partition.isr.len() >= image.effective_min_isr(&topic.name, partition.counted_replicas());
-                if is_enough { behind.add(name, out_of_sync()) } else { below_min.add(name, out_of_sync()) }
+                if !is_enough {
+                    below_min.add(name, out_of_sync())
+                } else if !out_of_sync().all(|broker| slow.contains_key(&broker)) {
+                    behind.add(name, out_of_sync())
+                }
             } else if partition.replicas.len() == 1 && image.brokers.len() >= 3 {
                 single.add(name, std::iter::empty());
             }
@@ -85,7 +92,23 @@ pub(crate) fn replicas(facts: &Facts) -> Vec<Finding> {
         .mend("Test that disk. If the finding stays for minutes, the node's log says what is missing.")
         .run("highwater broker disks")
     });
-    findings.into_iter().flatten().chain(damaged).collect()
+    let slow = slow.values().map(|slow| of_slow_broker(facts, slow));
+    slow.chain(findings.into_iter().flatten()).chain(damaged).collect()
+}
+
+fn of_slow_broker(facts: &Facts, slow: &SlowFollower) -> Finding {
+    let SlowFollower { broker, cause, remedy } = slow;
+    let hosted = || facts.image.partitions_on(BrokerId(*broker)).filter_map(|id| facts.image.partition(id));
+    let out = hosted().filter(|partition| !partition.isr.contains(&BrokerId(*broker))).count();
+    let effect = match (counted(out as u64, "partition"), hosted().count() - out) {
+        (out, 0) => format!("It is kept out of the in-sync replicas of {out}, which have one copy fewer."),
+        (out, needed) => format!(
+            "It is kept out of the in-sync replicas of {out}. Producers with acks=all wait for it in {needed} more."
+        ),
+    };
+    Finding::new(Warning, format!("Broker {broker} is slow: it {cause}.")).because(effect).mend(format!(
+        "{remedy} It returns by itself once it is well. Until then, drain any other broker before you stop it."
+    ))
 }
 
 fn out_of_sync(partition: &Partition) -> impl Iterator<Item = BrokerId> {

@@ -12,7 +12,8 @@ use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_proto::admin::Severity::{Critical, Note, Warning};
 use highwater_proto::admin::{
-    CertificateFacts, DirectoryFacts, HangingTransaction, LogFolderState, NodeFacts, Severity, StallKind, StalledGroup,
+    CertificateFacts, DirectoryFacts, HangingTransaction, LogFolderState, NodeFacts, Severity, SlowFollower, StallKind,
+    StalledGroup,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -421,4 +422,16 @@ fn refused_clients_are_named_by_cause_and_their_text_stays_on_its_line() {
     let findings = examine(&facts).findings;
     assert_eq!(findings[0].consequence, "::1, client 'a\\nb', Produce v2: it is old.");
     assert!(findings[1].remedy.contains("6 refusals, search the log of nodes 2 and 3"), "{findings:?}");
+}
+
+#[test]
+fn a_slow_broker_is_named_in_place_of_the_replicas_that_it_lacks() {
+    let without = |facts: &mut Facts, brokers: &[i32]| {
+        let slow = SlowFollower { broker: 3, cause: "keeps pausing".into(), remedy: "Look.".into() };
+        node(facts).slow_followers = vec![slow];
+        first_partition(facts).isr.retain(|broker| !brokers.contains(&broker.0));
+    };
+    let named = ("replicas", Warning, "Broker 3 is slow: it keeps pausing.");
+    assert_finds(|facts| without(facts, &[3]), &[named]);
+    assert_finds(|facts| without(facts, &[2]), &[named, ("replicas", Warning, "Replicas on broker 2 are out of sync")]);
 }

@@ -1,6 +1,8 @@
 //! The canary's newest results, for the doctor and for the session with the controller.
 
+use highwater_ids::BrokerId;
 use highwater_metadata::handicap::{Handicap, Handicaps};
+use highwater_metadata::slow_broker::{DelayReport, SlowBroker};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +27,12 @@ pub struct CanaryReport {
     pub lacked_memory: bool,
     /// Replaced only when its content changes.
     pub handicaps: Arc<Handicaps>,
+    /// The delays of this broker's followers, and its own pauses.
+    pub delays: DelayReport,
+    /// `highwater.slow.follower.min.ms`; `None` until the replicas run.
+    pub delay_min: Option<Duration>,
+    /// The controller's verdicts.
+    pub slow_brokers: Vec<SlowBroker>,
     /// The time since the last judgement. It is counted in heartbeats, so a pause of the whole process adds nothing.
     /// `None` before the first judgement, and if the broker keeps its leaderships in any case.
     pub(super) unjudged_for: Option<Duration>,
@@ -38,6 +46,15 @@ impl CanaryReport {
         if self.is_blocked() && !was_blocked {
             self.handicaps = Arc::new(Handicaps { of_all: Some(Handicap::RefusesWrites), ..Handicaps::default() });
         }
+    }
+
+    pub fn is_slow(&self, broker: BrokerId) -> bool {
+        self.slow_brokers.iter().any(|slow| slow.broker == broker)
+    }
+
+    /// Returns whether other replicas lead in place of this broker, whose id is `me`.
+    pub fn avoids_leading(&self, me: BrokerId) -> bool {
+        self.handicaps.worst().is_some() || (self.is_slow(me) && !self.delays.keeps_leading)
     }
 
     pub fn is_blocked(&self) -> bool {
@@ -60,6 +77,10 @@ pub struct Canary(Arc<Mutex<CanaryReport>>);
 impl Canary {
     pub fn report(&self) -> CanaryReport {
         self.0.lock().clone()
+    }
+
+    pub fn slow_brokers(&self) -> Vec<SlowBroker> {
+        self.0.lock().slow_brokers.clone()
     }
 
     pub fn update(&self, change: impl FnOnce(&mut CanaryReport)) {

@@ -1,6 +1,8 @@
 //! A leader's knowledge of each other replica, and its ISR proposal under way.
 
+use super::approach::Approach;
 use super::backlog::{Backlog, Missing};
+use super::timing::AckTimer;
 use highwater_ids::*;
 use highwater_metadata::command::IsrProposal;
 use std::time::{Duration, Instant};
@@ -18,6 +20,14 @@ pub(crate) trait Peers {
     fn active(&self, broker: BrokerId) -> Option<BrokerEpoch>;
     /// When the broker's newest fetch came, for any partition. Fetch sessions do not mention unchanged partitions.
     fn last_seen(&self, broker: BrokerId) -> Option<Instant>;
+    /// Whether the controller has found the broker slow. A replica that a move adds never is, so that the move can end.
+    fn is_slow(&self, broker: BrokerId) -> bool;
+    /// Whether the broker is neither fenced, shutting down nor drained.
+    fn will_stay(&self, broker: BrokerId) -> bool;
+    /// Whether this leader throttles the broker's replica.
+    fn is_throttled(&self, _broker: BrokerId) -> bool {
+        false
+    }
     /// Whether the broker could complete a move by joining, and so delete the last good copy of older records.
     fn would_drop_last_copy(&self, _broker: BrokerId) -> bool {
         false
@@ -51,6 +61,10 @@ pub(crate) struct Progress {
     catch_up_sample: Option<CatchUpSample>,
     /// Only outside the ISR: since when its log start is below the leader's, and the registration that has told so.
     pub starts_below_since: Option<(Instant, BrokerEpoch)>,
+    pub timer: AckTimer,
+    pub approach: Approach,
+    /// The follower's present process has left the ISR because it lagged, and has not joined again.
+    pub has_left_for_lag: bool,
 }
 
 /// The ends of a follower's log and of the leader's log at one moment, to tell later whether the follower catches up.
@@ -85,17 +99,33 @@ impl Progress {
             judged_from: now,
             catch_up_sample: None,
             starts_below_since: None,
+            timer: AckTimer::default(),
+            approach: Approach::default(),
+            has_left_for_lag: false,
         }
     }
 
-    pub(crate) fn on_fetch(&mut self, epoch: BrokerEpoch, end: Offset, log_start: Offset, now: Instant) {
+    /// Returns the delay of the timed append, if this fetch acknowledges it.
+    pub(crate) fn on_fetch(
+        &mut self,
+        epoch: BrokerEpoch,
+        end: Offset,
+        log_start: Offset,
+        now: Instant,
+    ) -> Option<Duration> {
+        if self.broker_epoch != Some(epoch) {
+            (self.timer, self.has_left_for_lag) = (AckTimer::default(), false);
+        }
+        let mut delay = None;
         if self.end != Some(end) {
             self.advanced_at = now;
+            delay = self.end.and_then(|_| self.timer.on_advance(end, now));
         }
         self.broker_epoch = Some(epoch);
         self.end = Some(end);
         self.log_start = log_start;
         self.fetched_at = now;
+        delay
     }
 
     /// Notes from time to time where the follower's log and the leader's log end. `log_end` is `None` for a follower in
@@ -125,6 +155,7 @@ impl Progress {
     /// Starts the follower's time to keep up now, because it was let into the ISR a moment ago.
     pub(crate) fn start_grace_time(&mut self, now: Instant) {
         self.judged_from = self.judged_from.max(now);
+        (self.timer, self.approach, self.has_left_for_lag) = (AckTimer::default(), Approach::default(), false);
     }
 
     /// Returns how long the follower has been silent. `seen` is when its broker last fetched any partition.

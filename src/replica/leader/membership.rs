@@ -8,6 +8,9 @@ use highwater_metadata::command::IsrProposal;
 use highwater_platform::bugs::{self, Bug};
 use std::time::Instant;
 
+/// A slow broker is kept out only of an ISR with this many other members, whatever the topic's minimum is.
+const SOUND_MEMBERS_MIN: usize = 2;
+
 impl LeaderState {
     pub(super) fn propose_isr(&mut self, now: Instant, peers: &dyn Peers) -> Option<IsrProposal> {
         if self.pending.is_some() || self.not_before.is_some_and(|time| now < time) {
@@ -54,7 +57,12 @@ impl LeaderState {
     /// follower must fetch most of that first, or it would hold up the producers.
     fn may_join(&self, follower: &Progress, now: Instant, peers: &dyn Peers) -> bool {
         let least = self.high_watermark.max(self.epoch_start).max(self.backlog.start());
-        follower.end.is_some_and(|end| end >= least)
+        follower.end.is_some_and(|end| end >= least) && self.is_fit_to_join(follower, now, peers)
+    }
+
+    /// Checks the conditions for joining, apart from the follower's end.
+    pub(super) fn is_fit_to_join(&self, follower: &Progress, now: Instant, peers: &dyn Peers) -> bool {
+        !self.keeps_out(follower.broker, now, peers)
             && follower.missing(&self.backlog).is_none_or(|missing| missing.bytes <= AHEAD_BYTES_MAX)
             && follower.broker_epoch.is_some()
             && follower.broker_epoch == peers.active(follower.broker)
@@ -63,8 +71,25 @@ impl LeaderState {
             && !(self.has_min_isr() && peers.lacks_head(follower.broker, follower.log_start))
     }
 
+    /// Rule 24: returns whether the broker is slow, and the ISR can spare it. Members that are slow too, that lag, or
+    /// that may stop soon do not stand in for it.
+    pub(super) fn keeps_out(&self, broker: BrokerId, now: Instant, peers: &dyn Peers) -> bool {
+        if !peers.is_slow(broker) {
+            return false;
+        }
+        let lags = |p: &Progress| p.slowness(&self.backlog, Some(now), now).lag > self.lag_max;
+        let is_sound = |member: &&BrokerId| {
+            peers.will_stay(**member)
+                && !peers.is_slow(**member)
+                && !self.others.iter().any(|p| p.broker == **member && lags(p))
+        };
+        self.isr.iter().filter(is_sound).count() >= self.min_isr.max(SOUND_MEMBERS_MIN)
+            || bugs::is(Bug::EvictNeededFollower)
+    }
+
     /// Chooses the followers that leave the ISR. Those that lag or are silent leave, the worst first, as long as the
-    /// ISR keeps its minimum. A follower that is needed for the minimum leaves only after a long standstill.
+    /// ISR keeps its minimum. A follower that is needed for the minimum leaves only after a long standstill. Slow
+    /// brokers leave if the ISR can spare them.
     fn leaving(&mut self, joining: usize, now: Instant, peers: &dyn Peers) -> Vec<BrokerId> {
         let members = self.others.iter().filter(|p| self.isr.contains(&p.broker));
         let mut slow: Vec<(Slowness, BrokerId)> = members
@@ -79,6 +104,7 @@ impl LeaderState {
         let count = slow.len();
         let mut leaving: Vec<_> = slow.into_iter().enumerate().filter(leaves).map(|(_, (_, broker))| broker).collect();
         self.has_needed_laggard = leaving.len() < count;
+        self.others.iter_mut().for_each(|p| p.has_left_for_lag |= leaving.contains(&p.broker));
         // A follower without the oldest records must not lead next. It stays only if producers need it.
         for follower in self.others.iter().filter(|p| self.isr.contains(&p.broker)) {
             if leaving.len() < spare
@@ -87,6 +113,12 @@ impl LeaderState {
             {
                 leaving.push(follower.broker);
             }
+        }
+        // A slow broker waits for the next proposal if others leave, because those may have counted as sound.
+        let slow = self.isr.iter().copied().filter(|broker| *broker != self.me && peers.is_slow(*broker));
+        self.has_needed_laggard |= self.others.len() >= self.min_isr.max(SOUND_MEMBERS_MIN) && slow.clone().count() > 0;
+        if leaving.is_empty() {
+            leaving.extend(slow.filter(|broker| self.keeps_out(*broker, now, peers)));
         }
         leaving
     }

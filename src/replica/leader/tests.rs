@@ -11,12 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 mod high_watermark;
 mod membership;
 mod pace;
+mod slow_brokers;
 
 #[derive(Default)]
 struct Cluster {
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
     inactive: BTreeSet<BrokerId>,
     seen: BTreeMap<BrokerId, Instant>,
+    slow: Vec<BrokerId>,
 }
 
 impl Peers for Cluster {
@@ -28,6 +30,12 @@ impl Peers for Cluster {
     }
     fn last_seen(&self, broker: BrokerId) -> Option<Instant> {
         self.seen.get(&broker).copied()
+    }
+    fn is_slow(&self, broker: BrokerId) -> bool {
+        self.slow.contains(&broker)
+    }
+    fn will_stay(&self, broker: BrokerId) -> bool {
+        self.active(broker).is_some()
     }
 }
 
@@ -130,6 +138,10 @@ impl Scene {
                 self.cluster.inactive.remove(&broker(1));
                 Effects::default()
             }
+            "slow" => {
+                self.cluster.slow = words.get(1).map_or(Vec::new(), |list| brokers(list));
+                Effects::default()
+            }
             "wait" => {
                 self.now += Duration::from_millis(u64::try_from(number(1)).unwrap());
                 Effects::default()
@@ -152,6 +164,18 @@ impl Scene {
             }
             other => panic!("{other}?"),
         }
+    }
+
+    /// Returns the delay of each timed follower and that of its peers, as `3: 300/2`.
+    fn timings(&mut self) -> String {
+        let mut said = Vec::new();
+        self.leader.take_timings(self.now, &self.cluster, |broker, timings| {
+            let ms = |delay: Duration| (delay.as_secs_f64() * 1e3).round();
+            let delays = timings.own.usual().zip(timings.peers.usual());
+            said.extend(delays.map(|(own, peers)| format!("{broker}: {}/{}", ms(own), ms(peers))));
+            said.extend(timings.is_catching_up.then(|| format!("{broker} catches up")));
+        });
+        said.join(", ")
     }
 
     fn shown(&mut self, effects: &Effects) -> String {
@@ -191,6 +215,10 @@ fn play(script: &str) {
         let (event, expected) = line.split_once("->").unwrap_or((line, ""));
         if event.trim() == "pace" {
             assert_eq!(format!("{:?}", stage.leader.pace(stage.now)), expected.trim(), "line {}: {line}", number + 1);
+            continue;
+        }
+        if event.trim() == "timings" {
+            assert_eq!(stage.timings(), expected.trim(), "line {}: {line}", number + 1);
             continue;
         }
         let effects = stage.event(&event.split_whitespace().collect::<Vec<_>>());

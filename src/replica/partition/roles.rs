@@ -169,6 +169,9 @@ impl Partition {
                 return waits;
             };
             actions.flush |= state.log.as_ref().is_some_and(|log| state.flushing.is_stalled(log));
+            leader.take_timings(now, &peers, |broker, timings| {
+                self.node.timings.lock().entry(broker).or_default().add(timings);
+            });
             let effects = leader.on_tick(now, &peers);
             let again = leader.needs_tick() || waits;
             // Stored under the lock, so that an append after this check lists the partition again.
