@@ -8,6 +8,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("replay postponed", "the disk has no room for the records of the journal"),
     ("first segment made by a replay", ""),
     ("direct write of a segment", ""),
+    ("fetch beside a slow flush", ""),
     ("recovery cuts a log", "recovery cuts the log at offset"),
     ("recovery removes segments", "do not follow the log's end and are removed"),
     ("recovery finds old damage", "the log is damaged below its recovery point"),
@@ -60,6 +61,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("damage repaired in place", "the damaged records were replaced with the leader's copy"),
     ("damage cut off", "this log was truncated where the damage begins"),
     ("leadership given up", "fitter replicas lead where there are any"),
+    ("slow broker", "so it leaves the in-sync replicas that can spare it"),
+    ("slow broker well again", "no longer counts as slow"),
     ("listeners closed", "closing the client listeners"),
     // Links.
     ("link loses its source", "a link cannot read its source"),

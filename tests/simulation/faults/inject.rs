@@ -1,7 +1,7 @@
 //! Makes one fault, and heals it when `end` resolves.
 
 use super::aim::{Aimed, keep_on};
-use super::{disks, shortage};
+use super::{disks, shortage, sickness};
 use crate::cluster::node::Node;
 use crate::machine::disk::Renamed;
 use crate::machine::network::{self, HeldConnections, LinkFault};
@@ -24,6 +24,11 @@ pub(super) async fn play(mut aimed: Aimed, end: impl Future<Output = ()>) {
         Kind::Kill | Kind::PowerCut | Kind::KillInStart | Kind::PowerCutInStart => crash(&mut aimed, end).await,
         Kind::Term | Kind::Pause | Kind::ClockJump | Kind::ClockDrift => disturb(&aimed, end).await,
         Kind::Cut | Kind::CutOneWay | Kind::Delay | Kind::DelayOneWay | Kind::Reset => harm_links(&aimed, end).await,
+        Kind::Stutter => {
+            aimed.announce("");
+            sickness::stutter(&aimed.nodes, Duration::from_millis(aimed.fault.amount.unsigned_abs()), end).await;
+            true
+        }
         Kind::Stall => stall(&aimed, end).await,
         Kind::Shortage => shortage::take_shares(&mut aimed, end).await,
         Kind::SlowDisk | Kind::FullDisk => disks::hinder(&mut aimed, end).await,

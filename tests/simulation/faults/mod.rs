@@ -11,6 +11,7 @@ mod disks;
 mod inject;
 mod schedule;
 mod shortage;
+pub mod sickness;
 pub mod unrest;
 
 pub use self::schedule::start;

@@ -97,6 +97,7 @@ fn amount(chance: &mut Random, kind: Kind) -> i64 {
         // Kafka refuses timestamps that are an hour ahead, so several jumps together stay below that.
         Kind::ClockJump => sign * up_to(&[2_000, 60_000, 600_000]),
         Kind::ClockDrift => sign * up_to(&[10_000, 300_000]),
+        Kind::Stutter => up_to(&[100, 700]),
         Kind::SlowDisk => up_to(&[50, 500, 3_000]),
         Kind::FullDisk => up_to(&[0, 50_000, 4_000_000]),
         Kind::FailingDisk => up_to(&[2]) + 1,

@@ -57,6 +57,8 @@ pub enum Kind {
     Term,
     /// SIGSTOP.
     Pause,
+    /// SIGSTOP for `amount` milliseconds, again and again, with 30 ms of running in between.
+    Stutter,
     /// No segment gets through in either direction.
     Cut,
     CutOneWay,
@@ -155,7 +157,7 @@ impl Fault {
             ),
             Kind::FailingDisk => ensure!((1..=3).contains(&self.amount), "the amount is 1, 2 or 3"),
             Kind::ClockJump | Kind::ClockDrift => ensure!(self.amount != 0, "the fault needs an amount"),
-            Kind::Delay | Kind::DelayOneWay | Kind::SlowDisk | Kind::BucketSlow => {
+            Kind::Stutter | Kind::Delay | Kind::DelayOneWay | Kind::SlowDisk | Kind::BucketSlow => {
                 ensure!(self.amount > 0, "the fault needs an amount above 0");
             }
             _ => ensure!(self.amount >= 0, "the amount is negative"),

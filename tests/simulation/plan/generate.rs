@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 const JOINING_MAX: usize = 3;
 /// Workloads that cannot share a cluster. `health` expects nodes of one release, and the other rivals of `upgrade` need
 /// the newest level. `expiry` would let the offsets and the empty groups of its rivals expire.
-/// `crossing` has a link and a recovery of its own.
+/// `crossing` has a link and a recovery of its own. `slow` needs the finale for itself, and replicas that stay where
+/// they are.
 const RIVALS: &[(&str, &str)] = &[
     ("upgrade", "unclean"),
     ("upgrade", "tier"),
@@ -36,6 +37,12 @@ const RIVALS: &[(&str, &str)] = &[
     ("upgrade", "crossing"),
     ("link", "crossing"),
     ("recovery", "crossing"),
+    ("slow", "crossing"),
+    ("slow", "recovery"),
+    ("slow", "tier"),
+    ("slow", "upgrade"),
+    ("slow", "operator"),
+    ("slow", "balancer"),
 ];
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -111,6 +111,7 @@ fn workload_of(bug: Bug) -> &'static str {
         Bug::TrustOwnClock | Bug::RenumberSteps => "delays",
         Bug::ForgetKeyLocks | Bug::ForgetUsedLetters => "jobs",
         Bug::ReuseSchemaIds | Bug::StaleSchemas => "schemas",
+        Bug::EvictNeededFollower | Bug::IgnoreDistance => "slow",
         _ => "plain",
     }
 }

@@ -45,6 +45,7 @@ const ALL: &[Workload] = &[
         play: |run| Box::pin(super::groups::play_streams(run)),
     },
     Workload { name: "expiry", configure: super::expiry::configure, play: |run| Box::pin(super::expiry::play(run)) },
+    Workload { name: "slow", configure: super::slow::configure, play: |run| Box::pin(super::slow::play(run)) },
     Workload { name: "acls", configure: super::acls::configure, play: |run| Box::pin(super::acls::play(run)) },
     Workload {
         name: "crossing",

@@ -19,6 +19,7 @@ pub mod plain;
 mod queue;
 mod recovery;
 mod schemas;
+mod slow;
 mod table;
 mod tier;
 mod topics;
