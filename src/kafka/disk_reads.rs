@@ -1,21 +1,22 @@
 //! Runs reads that may have to wait for the disk, on threads that serve nobody else.
 //!
-//! Each fetcher has one read under way at a time, and reads run in the order in which they were asked for. A consumer
-//! that reads a month of records therefore takes no more of the disk than a consumer of one batch.
+//! Each fetcher has one read under way at a time, and the reads of a disk run in the order in which they were asked
+//! for. A consumer that reads a month of records therefore takes no more of the disk than a consumer of one batch.
 
 use super::memory::{TURN, has_slack, shortage};
 use highwater_budget::Pool;
 use highwater_platform::threads;
+use highwater_replica::disk_turns::DiskTurns;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// The most reads that run at once for consumers.
+/// The most reads that run at once for the consumers of a small node. [`DiskTurns`] gives larger nodes more.
 const CONSUMERS_MAX: usize = 4;
 /// The most reads for followers. They must not wait behind consumers, because replicas that are behind protect
 /// nothing.
@@ -35,31 +36,30 @@ pub(crate) enum ReaderKind {
     Search,
 }
 
-/// Queues of reads, one for each kind of reader. A client's connection waits for the read that it asked for, so the
-/// queues are never longer than the number of connections and fetch sessions.
+/// Queues of reads, one for each disk and kind of reader. A client's connection waits for the read that it asked for,
+/// so the queues are never longer than the number of connections and fetch sessions.
 pub struct DiskReads {
-    consumers: Arc<Semaphore>,
-    followers: Arc<Semaphore>,
-    searches: Arc<Semaphore>,
+    consumers: DiskTurns,
+    followers: DiskTurns,
+    searches: DiskTurns,
     result_kept: Duration,
 }
 
-impl Default for DiskReads {
-    fn default() -> DiskReads {
+impl DiskReads {
+    pub(crate) fn new(disks: usize) -> DiskReads {
         let [consumers, followers, searches] =
-            [CONSUMERS_MAX, FOLLOWERS_MAX, SEARCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
+            [CONSUMERS_MAX, FOLLOWERS_MAX, SEARCHES_MAX].map(|max| DiskTurns::new(max, disks));
         DiskReads { consumers, followers, searches, result_kept: RESULT_KEPT }
     }
-}
 
-impl DiskReads {
-    /// Runs `read` on a thread that may block, once it is its turn.
+    /// Runs `read` on a thread that may block, once it is its turn at this disk.
     pub(crate) fn begin<T: Send + 'static>(
         &self,
         reader: ReaderKind,
+        disk_number: usize,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> DiskRead<T> {
-        self.begin_within(reader, None, read)
+        self.begin_within(reader, disk_number, None, read)
     }
 
     /// Works like [`DiskReads::begin`], for a read that charges its result to `memory`. It uses the pool's slack, because
@@ -68,6 +68,7 @@ impl DiskReads {
     pub(crate) fn begin_within<T: Send + 'static>(
         &self,
         reader: ReaderKind,
+        disk_number: usize,
         memory: Option<Arc<Pool>>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> DiskRead<T> {
@@ -76,7 +77,7 @@ impl DiskReads {
             ReaderKind::Follower => &self.followers,
             ReaderKind::Search => &self.searches,
         };
-        let turn = turns.clone().acquire_owned();
+        let turn = turns.of(disk_number).acquire_owned();
         let (tell, done) = oneshot::channel();
         let outcome = Arc::new(Mutex::new(None));
         let (kept, result_kept) = (outcome.clone(), self.result_kept);
@@ -158,7 +159,7 @@ mod tests {
         let (release, released) = channel::<()>();
         (
             release,
-            reads.begin(reader, move || {
+            reads.begin(reader, 0, move || {
                 let _released = released.recv();
             }),
         )
@@ -173,18 +174,18 @@ mod tests {
         let pool = Pool::new(highwater_budget::Share::Responses, 100);
         let _full = pool.charge(200);
         assert_eq!(
-            DiskReads::default().begin_within(ReaderKind::Consumer, Some(pool), || 1).await,
+            DiskReads::new(1).begin_within(ReaderKind::Consumer, 0, Some(pool), || 1).await,
             Err(NoResult::Expired)
         );
     }
 
     #[tokio::test]
     async fn reads_that_hang_hold_up_neither_this_thread_nor_other_kinds() {
-        let reads = DiskReads::default();
+        let reads = DiskReads::new(1);
         let mut hanging: Vec<_> = (0..CONSUMERS_MAX).map(|_| hanging(&reads, ReaderKind::Consumer)).collect();
-        let mut next = reads.begin(ReaderKind::Consumer, || 1);
-        assert_eq!(soon(reads.begin(ReaderKind::Follower, || 2)).await, 2);
-        assert_eq!(soon(reads.begin(ReaderKind::Search, || 3)).await, 3);
+        let mut next = reads.begin(ReaderKind::Consumer, 0, || 1);
+        assert_eq!(soon(reads.begin(ReaderKind::Follower, 0, || 2)).await, 2);
+        assert_eq!(soon(reads.begin(ReaderKind::Search, 0, || 3)).await, 3);
         assert!((&mut next).now_or_never().is_none(), "all turns are taken");
         let (release, first) = hanging.remove(0);
         drop(release);
@@ -193,26 +194,36 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_disk_that_hangs_takes_no_turn_of_another_disk() {
+        let reads = DiskReads::new(2);
+        for reader in [ReaderKind::Consumer, ReaderKind::Follower, ReaderKind::Search] {
+            let _hanging: Vec<_> = (0..100).map(|_| hanging(&reads, reader)).collect();
+            tokio::task::yield_now().await;
+            assert_eq!(soon(reads.begin(reader, 1, || 1)).await, 1);
+        }
+    }
+
+    #[tokio::test]
     async fn a_dropped_read_leaves_the_queue_and_its_thread_stays_counted() {
-        let reads = DiskReads::default();
+        let reads = DiskReads::new(1);
         let hanging: Vec<_> = (0..SEARCHES_MAX).map(|_| hanging(&reads, ReaderKind::Search)).collect();
         let (ran, runs) = channel();
-        let abandoned = reads.begin(ReaderKind::Search, move || ran.send(()));
-        let next = reads.begin(ReaderKind::Search, || 1);
+        let abandoned = reads.begin(ReaderKind::Search, 0, move || ran.send(()));
+        let next = reads.begin(ReaderKind::Search, 0, || 1);
         tokio::task::yield_now().await;
         drop(abandoned);
         let (releases, given_up): (Vec<_>, Vec<_>) = hanging.into_iter().unzip();
         drop(given_up);
-        assert_eq!(reads.searches.available_permits(), 0, "their threads still hang");
+        assert_eq!(reads.searches.of(0).available_permits(), 0, "their threads still hang");
         drop(releases);
         assert_eq!(soon(next).await, 1);
         assert!(runs.recv().is_err(), "the dropped read never ran");
     }
     #[tokio::test]
     async fn a_result_that_nobody_takes_expires() {
-        let reads = DiskReads { result_kept: Duration::from_millis(100), ..DiskReads::default() };
+        let reads = DiskReads { result_kept: Duration::from_millis(100), ..DiskReads::new(1) };
         let bytes = Arc::new(());
-        let read = reads.begin(ReaderKind::Consumer, {
+        let read = reads.begin(ReaderKind::Consumer, 0, {
             let bytes = bytes.clone();
             move || bytes
         });

@@ -82,7 +82,7 @@ impl KafkaState {
             quotas: ClientQuotas::new(&config.kafka),
             host_overrides: Arc::default(),
             connections: ConnectionQuotas::new(&config.kafka),
-            disk_reads: DiskReads::default(),
+            disk_reads: DiskReads::new(config.log_folders().len()),
             catch_up: CatchUpPace::new(config.kafka.get(CATCH_UP_RATE_MIN), clock::now()),
             client_sessions: SessionCache::of_clients(slots, CLIENT_SESSION_PARTITIONS_MAX),
             replica_sessions: SessionCache::of_replicas(REPLICA_SESSIONS_MAX, REPLICA_SESSION_PARTITIONS_MAX),

@@ -28,8 +28,9 @@ pub(super) async fn read_again(services: Arc<Services>, run: DroppedRun) -> Opti
             request.max_bytes = request.max_bytes.checked_sub(outcome.chunk.bytes.len())?;
             parts.push(outcome.chunk.bytes);
         } else if let Some(cold) = cold {
-            let partition = partition.clone();
-            let read = state.disk_reads.begin(ReaderKind::Consumer, move || cold.load(&partition, &request));
+            let (disk_number, partition) = (partition.disk_number(), partition.clone());
+            let read =
+                state.disk_reads.begin(ReaderKind::Consumer, disk_number, move || cold.load(&partition, &request));
             loaded = Some(read.await.ok()?);
         } else if outcome.chunk.rest == Remaining::InBucket {
             lease.resize(run.bytes - request.max_bytes);

@@ -32,6 +32,11 @@ impl ColdRead {
 }
 
 impl Partition {
+    /// Returns the number of the log directory that holds this replica. It changes when the log moves.
+    pub fn disk_number(&self) -> usize {
+        self.flusher_number.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Reads records and waits for the disk. A follower's read also records its progress, which may move the high
     /// watermark.
     pub fn read(&self, request: &ReadRequest) -> Result<ReadOutcome, PartitionError> {

@@ -2,6 +2,7 @@
 
 use crate::config::log_config;
 use crate::context::ReplicaContext;
+use crate::disk_turns;
 use crate::idle_producers;
 use crate::partition::{Partition, TaskQueues};
 use highwater_budget::{Share, pool};
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Logs opened (and recovered) at the same time.
+/// Logs that a small node opens (and recovers) at the same time.
 const OPENING_MAX: usize = 8;
 /// The buffers of one recovery. A node with little memory runs fewer at once.
 const OPENING_BYTES: usize = 3 << 20;
@@ -47,12 +48,13 @@ struct Queue {
     workers: usize,
 }
 
-/// Opens logs on a few threads. Bound: the caller sees to it that each partition is opened once at a time.
+/// Opens logs on a few threads for each disk. Bound: the caller sees to it that each partition is opened once at a time.
 pub(crate) struct Opener {
     node: Arc<ReplicaContext>,
     queues: Arc<TaskQueues>,
     folder: FolderSet,
-    queue: Arc<Mutex<Queue>>,
+    /// By the numbers of the log directories. New logs have no directory yet, and wait in the first queue.
+    by_disk: Vec<Arc<Mutex<Queue>>>,
     handed_over_at: Instant,
     tasks: JoinSet<()>,
     done: mpsc::UnboundedSender<Opened>,
@@ -62,21 +64,23 @@ pub(crate) struct Opener {
 impl Opener {
     pub(crate) fn new(node: Arc<ReplicaContext>, queues: Arc<TaskQueues>, folder: FolderSet) -> Opener {
         let (done, opened) = mpsc::unbounded_channel();
-        let (queue, handed_over_at) = (Arc::default(), clock::now());
-        Opener { node, queues, folder, queue, handed_over_at, tasks: JoinSet::new(), done, opened }
+        let (by_disk, handed_over_at) = (folder.members().iter().map(|_| Arc::default()).collect(), clock::now());
+        Opener { node, queues, folder, by_disk, handed_over_at, tasks: JoinSet::new(), done, opened }
     }
 
     pub(crate) fn open(&mut self, job: Job) {
-        let mut queue = self.queue.lock();
+        let (disks, disk_number) = (self.by_disk.len(), self.folder.number_of(job.id).unwrap_or(0));
+        let affordable = (pool(Share::LogCache).capacity() / OPENING_BYTES).max(2) / disks;
+        let mut queue = self.by_disk[disk_number].lock();
         queue.jobs.push_back(job);
-        if queue.workers >= (pool(Share::LogCache).capacity() / OPENING_BYTES).clamp(2, OPENING_MAX) {
+        if queue.workers >= affordable.clamp(1, disk_turns::per_disk(OPENING_MAX, disks)) {
             return;
         }
         queue.workers += 1;
         drop(queue);
         while self.tasks.try_join_next().is_some() {}
         let (node, queues, folder) = (self.node.clone(), self.queues.clone(), self.folder.clone());
-        let (queue, done) = (self.queue.clone(), self.done.clone());
+        let (queue, done) = (self.by_disk[disk_number].clone(), self.done.clone());
         threads::spawn_blocking_in(&mut self.tasks, move || {
             while let Some(job) = next_job(&queue) {
                 let outcome = open_one(node.clone(), queues.clone(), &folder, &job);
@@ -91,7 +95,7 @@ impl Opener {
     /// Waits for at least one opened log, and returns at most `most`. Safe to cancel.
     pub(crate) async fn opened(&mut self, most: usize) -> Vec<Opened> {
         let pause = (self.handed_over_at + HAND_OVER_INTERVAL).saturating_duration_since(clock::now());
-        if !pause.is_zero() && self.queue.lock().jobs.len() > OPENING_MAX {
+        if !pause.is_zero() && self.by_disk.iter().any(|queue| queue.lock().jobs.len() > OPENING_MAX) {
             tokio::time::sleep(pause).await;
         }
         let mut batch = Vec::new();
@@ -102,7 +106,7 @@ impl Opener {
     }
 
     pub(crate) async fn stop(&mut self) {
-        self.queue.lock().jobs.clear();
+        self.by_disk.iter().for_each(|queue| queue.lock().jobs.clear());
         while self.tasks.join_next().await.is_some() {}
         // Logs that were opened and not adopted are closed here, so that a clean stop is clean for them too.
         while let Ok(opened) = self.opened.try_recv() {

@@ -8,6 +8,7 @@ use super::commits::Commits;
 use super::jobs::Jobs;
 use super::steps::{BucketStep, BucketWork, Circumstances, CopyStep, DisksStep, LocalStep};
 use crate::compaction::Settings as CompactionSettings;
+use crate::disk_turns::DiskTurns;
 use crate::partition::Partition;
 use crate::registry::PartitionRegistry;
 use highwater_config::tier::{COPY_RATE, FETCH_RATE};
@@ -28,14 +29,14 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 const COMPACTION_RETRY_MAX: Duration = Duration::from_secs(600);
 /// The task interval of a node without a bucket, which still commits log starts.
 const INTERVAL_WITHOUT_BUCKET: Duration = Duration::from_secs(1);
-/// The local steps that may wait for the disk at a time.
-const DISK_STEPS_MAX: usize = 4;
+/// The local steps that may wait for the disk at a time, on a small node.
+const DISK_STEPS: usize = 4;
 /// The looks at the bucket that run at a time. Each holds one chunk in memory.
 const RELEASES_MAX: usize = 8;
 /// The reports about disks that wait for the controller at a time.
 const REPORTS_MAX: usize = 16;
-/// The downloads that run at a time.
-const DOWNLOADS_MAX: usize = 2;
+/// The downloads that run at a time on a small node.
+const DOWNLOADS: usize = 2;
 const DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -87,23 +88,24 @@ struct Driver {
     tracked: BTreeMap<TopicPartition, Tracked>,
     /// The steps under way. Each returns whether it has succeeded.
     running: JoinSet<(TopicPartition, StepKind, bool)>,
-    disk_turns: Arc<Semaphore>,
+    disk_turns: DiskTurns,
     release_turns: Arc<Semaphore>,
-    download_turns: Arc<Semaphore>,
+    download_turns: DiskTurns,
     report_turns: Arc<Semaphore>,
     compactions: usize,
 }
 
 pub(crate) async fn run(registry: Arc<PartitionRegistry>) {
     let (commits, sending) = Commits::new(registry.node.broker, registry.controller.clone());
+    let disks = registry.folders.members().len();
     let jobs = Jobs::new(registry, commits);
     let driver = Driver {
         jobs: jobs.clone(),
         tracked: BTreeMap::new(),
         running: JoinSet::new(),
-        disk_turns: Arc::new(Semaphore::new(DISK_STEPS_MAX)),
+        disk_turns: DiskTurns::new(DISK_STEPS, disks),
         release_turns: Arc::new(Semaphore::new(RELEASES_MAX)),
-        download_turns: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
+        download_turns: DiskTurns::new(DOWNLOADS, disks),
         report_turns: Arc::new(Semaphore::new(REPORTS_MAX)),
         compactions: 0,
     };
@@ -180,7 +182,7 @@ impl Driver {
 
     fn begin_local(&mut self, partition: Arc<Partition>, step: LocalStep) {
         self.tracked.entry(partition.id).or_default().local.is_busy = true;
-        let (jobs, disk_turns) = (self.jobs.clone(), self.disk_turns.clone());
+        let (jobs, disk_turns) = (self.jobs.clone(), self.disk_turns.of(partition.disk_number()));
         self.running.spawn(async move {
             let _turn = if step == LocalStep::Trim { disk_turns.acquire().await.ok() } else { None };
             let outcome = jobs.run_local(&partition, step).await;
@@ -192,7 +194,7 @@ impl Driver {
         self.tracked.entry(partition.id).or_default().copy.is_busy = true;
         let (kind, turns) = match step {
             CopyStep::Release { .. } => (StepKind::Release, self.release_turns.clone()),
-            CopyStep::Download { .. } => (StepKind::Download, self.download_turns.clone()),
+            CopyStep::Download { .. } => (StepKind::Download, self.download_turns.of(partition.disk_number())),
         };
         let jobs = self.jobs.clone();
         self.running.spawn(async move {
@@ -203,8 +205,11 @@ impl Driver {
 
     fn begin_on_disks(&mut self, partition: Arc<Partition>, step: DisksStep) {
         self.tracked.entry(partition.id).or_default().disks.is_busy = true;
-        let turns = if matches!(step, DisksStep::Report(_)) { &self.report_turns } else { &self.download_turns };
-        let (jobs, turns) = (self.jobs.clone(), turns.clone());
+        let turns = match step {
+            DisksStep::Report(_) => self.report_turns.clone(),
+            _ => self.download_turns.of(partition.disk_number()),
+        };
+        let jobs = self.jobs.clone();
         self.running.spawn(async move {
             let _turn = turns.acquire().await;
             (partition.id, StepKind::Disks, Box::pin(jobs.run_on_disks(&partition, step)).await)

@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// The room for uploads has this many parts, and a full segment takes half of them. So a broker runs two large uploads
-/// at a time, or sixteen small ones.
+/// The room for uploads has this many parts, and a full segment takes half of them. So a small node runs two large
+/// uploads at a time, or sixteen small ones. A larger node has a multiple of these parts.
 const UPLOAD_SHARES: u32 = 16;
 /// A pass of compaction may take long, and must not go on after its leader was deposed.
 const OUTDATED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,7 +44,7 @@ pub(crate) struct Jobs {
 
 impl Jobs {
     pub(crate) fn new(registry: Arc<PartitionRegistry>, commits: Commits) -> Arc<Jobs> {
-        let uploads = Semaphore::new(UPLOAD_SHARES as usize);
+        let uploads = Semaphore::new(crate::disk_turns::per_disk(UPLOAD_SHARES as usize, 1));
         Arc::new(Jobs {
             peers: Peers::of(registry.quorum.clone()),
             registry,

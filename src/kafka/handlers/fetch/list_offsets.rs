@@ -131,12 +131,13 @@ async fn find(
     else {
         return (failed(wanted, Code::NotLeaderOrFollower), None);
     };
+    let disk_number = partition.disk_number();
     let find = move || -> Result<_, PartitionError> {
         let local = partition.find_local_offset(spec, committed, epoch)?;
         Ok((local, partition.bucket_search(spec, local)?))
     };
     let outcome = if asked.searches() {
-        let searched = context.services.state.disk_reads.begin(ReaderKind::Search, find).await;
+        let searched = context.services.state.disk_reads.begin(ReaderKind::Search, disk_number, find).await;
         // The node is stopping, so its clients must find the next leader.
         searched.unwrap_or(Err(PartitionError::NotHosted))
     } else {

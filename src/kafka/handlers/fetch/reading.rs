@@ -104,7 +104,7 @@ impl<'a> Reading<'a> {
         }
         let (cold, request, pools) = (cold.clone(), self.request(entry, limit), self.context.pools().clone());
         let memory = (!pools.is_of_brokers).then(|| pools.responses.clone());
-        let read = state.disk_reads.begin_within(reader, memory, move || -> DiskReadOutcome {
+        let read = state.disk_reads.begin_within(reader, cold.0.disk_number(), memory, move || -> DiskReadOutcome {
             let max_bytes = request.max_bytes.min(pools.fetch_allowance()).min(DISK_READ_BYTES_MAX);
             let mut held = pools.responses.charge(max_bytes);
             let (partition, cold) = &*cold;

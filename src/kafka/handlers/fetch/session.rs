@@ -293,7 +293,7 @@ mod tests {
         let mut session = Session::default();
         let token = session.put(A, 0, position(5));
         // The test's thread never yields, so the read does not begin.
-        let read = DiskReads::default().begin(ReaderKind::Consumer, || -> DiskReadOutcome { unreachable!() });
+        let read = DiskReads::new(1).begin(ReaderKind::Consumer, 0, || -> DiskReadOutcome { unreachable!() });
         let partition = TopicPartition::new(ORDERS, 0);
         session.pending_read = Some(PendingRead { token, partition, position: position(5), read });
         session.put(B, 0, position(5));
