@@ -14,6 +14,7 @@ pub mod large_batches;
 mod losses;
 mod lost_output;
 mod order;
+mod reads;
 mod redrive;
 mod revive;
 

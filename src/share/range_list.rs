@@ -1,7 +1,7 @@
 //! An ascending list of items that each cover a range of offsets. Pure.
 //!
-//! An ordered group looks up each of its records about twenty times. In short vectors that takes a third of the time
-//! that it takes in a `BTreeMap`, and a change next to a found item needs no second search.
+//! An ordered group looks up each of its records about twenty times. Short vectors suit that better than a
+//! `BTreeMap`: a found item changes without a second search, and the items of one state need no tree of their own.
 
 use highwater_ids::Offset;
 use std::ops::Range;

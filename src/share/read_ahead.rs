@@ -149,7 +149,11 @@ impl ReadAhead {
 
     /// Drops spare windows until they fit their limits, and leave the pool to those that are needed.
     pub(crate) fn limit_spares(&mut self) {
-        self.spares.truncate(SPARE_WINDOWS_MAX);
+        if self.spares.len() > SPARE_WINDOWS_MAX {
+            // A window of new records serves far more deliveries than one that was read for a single record.
+            let oldest_small = self.spares.iter().rposition(|window| !window.has_keys());
+            self.spares.remove(oldest_small.unwrap_or(SPARE_WINDOWS_MAX));
+        }
         let is_full = |spares: &VecDeque<Window>| spares.iter().map(Window::size).sum::<usize>() > SPARE_BYTES_MAX;
         while !self.spares.is_empty() && (is_full(&self.spares) || !may_lend_windows() || is_memory_short()) {
             self.spares.pop_back();

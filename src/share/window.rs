@@ -120,3 +120,22 @@ impl Window {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use highwater_records::builder::BatchBuilder;
+    use highwater_records::compression::Compression;
+
+    #[test]
+    fn a_window_with_huge_keys_ends_early() {
+        let batch = |offset| {
+            let mut batch = BatchBuilder::new().base_offset(Offset(offset)).compression(Compression::Zstd);
+            batch.append(0, Some(&vec![0; KEY_BYTES_MAX / 2]), None, &[]);
+            batch.build().unwrap()
+        };
+        let chunk = Chunk { bytes: [0, 1, 2].map(batch).concat().into(), ..Chunk::default() };
+        let window = Window::new(Offset(0), &chunk, true).unwrap().unwrap();
+        assert_eq!(window.with_keys().unwrap().offsets, Offset(0)..Offset(2));
+    }
+}
