@@ -4,9 +4,8 @@
 use super::declare::*;
 use std::time::Duration;
 
-/// The most data threads of a node that is not told a number. Partitions share the disk and the network, so more gain
-/// little.
-pub const DATA_THREADS_MAX: usize = 16;
+/// The most data threads of a node.
+pub const DATA_THREADS_MAX: usize = 64;
 
 configs! {
     BROKER_CONFIGS: Broker;
@@ -24,7 +23,7 @@ configs! {
     DELETE_TOPIC_ENABLE: bool = define("delete.topic.enable", "true", BOOLEAN);
     /// Partitions of a topic that asks for the default.
     NUM_PARTITIONS: i32 = define("num.partitions", "1", POSITIVE);
-    /// Threads that serve clients and followers; 0 means one for each core and each 64 MiB of memory, at most 16.
+    /// Threads that serve clients and followers; 0 means one for each core and each 64 MiB of memory, at most 64.
     /// Lower it on shared cores.
     DATA_THREADS: usize = define("highwater.data.threads", "0", int(0, 64));
     /// How long a broker that is cut off from most nodes closes its client listeners each time; 0 means that it never does.

@@ -125,6 +125,8 @@ features! {
     6 ProtobufEditions "schemas with Protobuf editions or other new syntax";
     /// Release 0.5 would deliver nothing from such a batch on.
     6 LargeScheduledBatches "batches of schedule topics that expand beyond 64 MiB";
+    /// Release 0.5 keeps the fetch sessions of only four lanes of a follower.
+    6 ManyFetchLanes "more than four fetchers for each leader";
 }
 
 impl Feature {
@@ -133,6 +135,7 @@ impl Feature {
     pub fn waits_for_level(self) -> bool {
         use Feature::{EligibleFromCreation, FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
         !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes | EligibleFromCreation)
+            && self != Feature::ManyFetchLanes
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::simulated;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-pub const LANES_MAX: u8 = 4;
+pub const LANES_MAX: u8 = 16;
 /// One lane serves this many data threads. More lanes would only make smaller groups of records.
 const THREADS_PER_LANE: usize = 4;
 
