@@ -25,7 +25,7 @@ use highwater_cluster::states::ReplicaClient;
 use highwater_cluster::{clocks, formation, joining, refill, server, share_loads};
 use highwater_config::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT, ISOLATED_CLOSE};
 use highwater_config::node::ListenerConfig;
-use highwater_config::storage::FLUSH_THREADS;
+use highwater_config::storage::{FLUSH_THREADS, JOURNAL_FLUSH_BYTES};
 use highwater_controller::bucket::keeper::Keeper;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
@@ -377,8 +377,10 @@ impl StartedParts {
             Ok(opened.map_err(|e| BrokerError::Runtime(io::Error::other(e)))??)
         };
         let folders = folder::retry_while_full(&self.health, opened).await?;
-        let threads = self.config.kafka.get(FLUSH_THREADS);
-        let flusher = FlusherSet::start(&folders, threads);
+        let configs = &self.config.kafka;
+        let lanes = if configs.explicit(FLUSH_THREADS).is_some() { 1 } else { threads::lanes::count() };
+        let width = configs.get(FLUSH_THREADS) * usize::from(lanes);
+        let flusher = FlusherSet::start(&folders, width, configs.get(JOURNAL_FLUSH_BYTES));
         self.flusher = Some(flusher.clone());
         let local_partitions = LocalPartitions::new(LocalPartitionsParts {
             broker: self.config.node_id,

@@ -1,36 +1,33 @@
-//! Group commit: one flusher per disk makes dirty logs durable, with no lock held. Small appends share one sync of the
-//! journal. For large ones, several files are synced in parallel.
+//! Group commit: one flusher per disk makes dirty logs durable, with no lock held.
+//!
+//! ```text
+//! dirty logs ─→ way: which costs less? ─┬─ the journal: one commit for all of them
+//!                                       └─ sync_queue ─→ segment_syncs: a write and a sync for each, many at once
+//! ```
 //!
 //! While a log waits in the queue or its earlier flush is under way, appends go on. One fdatasync then makes all of
 //! them durable: the longer the disk takes, the more records a flush carries.
 
-use crate::partition::flush::FlushTask;
-use highwater_platform::simulated;
+pub use self::flushable::Flushable;
+pub use self::way::SyncCost;
+
+use self::flushable::sync;
+use self::segment_syncs::SegmentSyncs;
+use self::sync_queue::SyncQueue;
+use self::way::{DiskLoad, Way};
+use crate::disk::journal::writer::APPEND_BYTES_MAX;
+use highwater_platform::clock;
 use highwater_platform::threads::lanes;
 use highwater_platform::threads::worker::{self, Next, Signal, WorkerHandle};
 use parking_lot::Mutex;
-use std::collections::VecDeque;
-use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-/// A log with unflushed bytes, as the flusher sees it. `replica::partition` implements it: all methods take the
-/// partition's lock.
-///
-/// `begin_flush` returns no task while another flush of the same log is under way. The kernel reports a write-back
-/// error once per open file. Of two fdatasyncs on one descriptor, the one that misses the error would call lost pages
-/// durable.
-pub trait Flushable: Send + Sync + 'static {
-    /// Begins a flush through the journal. After `None` the flusher calls `begin_flush`, on another thread.
-    fn begin_journaled_flush(&self) -> Option<FlushTask> {
-        None
-    }
-    fn begin_flush(&self) -> Option<FlushTask>;
-    fn end_flush(&self, task: FlushTask, result: io::Result<()>);
-    /// Whether `end_flush` would have to wait long, as it does during a truncation.
-    fn is_busy(&self) -> bool {
-        false
-    }
-}
+mod flushable;
+mod segment_syncs;
+mod sync_queue;
+mod way;
 
 /// The queue of dirty logs of one disk and the threads that flush them. A log already queued is not queued twice
 /// (the caller keeps an atomic flag; see `replica::partition`), so the queue is bounded by the number of logs.
@@ -39,41 +36,57 @@ pub struct Flusher {
     shared: Arc<Shared>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, Debug)]
+pub struct FlusherConfig {
+    /// How many flushes of any size may sync their segments at once.
+    pub width: usize,
+    /// The most threads that the node can afford for this disk, if the flushes are not large.
+    pub threads_max: usize,
+    pub sync_cost: SyncCost,
+}
+
 struct Shared {
-    /// Every log comes here first. It has one worker for each lane: while one commits, another can stage
-    /// the next entries, and a third can acknowledge the last ones.
-    for_journal: Queue<Arc<dyn Flushable>>,
-    /// Logs whose flush does not go through the journal, and busy logs with their begun flush.
-    for_files: Queue<(Arc<dyn Flushable>, Option<FlushTask>)>,
-}
-
-struct Queue<T> {
-    waiting: Mutex<Waiting<T>>,
+    /// Every log comes here first.
+    queue: Mutex<Queue>,
     filled: Signal,
+    /// One for each lane: while one commits, another can stage the next entries, and a third can acknowledge the last
+    /// ones.
     workers: Mutex<Vec<WorkerHandle>>,
+    segments: Arc<SegmentSyncs>,
+    sync_cost: SyncCost,
+    /// The time that the last commit of the journal took.
+    commit_micros: AtomicU64,
 }
 
-struct Waiting<T> {
-    logs: VecDeque<T>,
-    stopped: bool,
+#[derive(Default)]
+struct Queue {
+    logs: Vec<Arc<dyn Flushable>>,
+    is_stopped: bool,
 }
 
 impl Flusher {
-    /// Starts the workers for the journal, and `threads` that sync files in parallel.
-    pub fn start(threads: usize) -> Flusher {
-        let shared = Arc::new(Shared::default());
-        let start = |name: String, signal: &Signal, step: fn(&Shared) -> Next| {
-            let shared = shared.clone();
-            let worker = worker::start(name, signal, move || step(&shared));
-            worker.expect("the node starts with few threads, far below any limit")
+    /// Starts a flusher that gives the journal all flushes that it can take.
+    pub fn start(width: usize) -> Flusher {
+        Flusher::start_with(FlusherConfig { width, threads_max: 0, sync_cost: SyncCost { bytes: APPEND_BYTES_MAX } })
+    }
+
+    pub fn start_with(config: FlusherConfig) -> Flusher {
+        const FEW_THREADS: &str = "the node starts with few threads, far below any limit";
+        let segments = SegmentSyncs::start(SyncQueue::new(config.width.max(1), config.threads_max / 2));
+        let shared = Arc::new(Shared {
+            queue: Mutex::default(),
+            filled: Signal::default(),
+            workers: Mutex::default(),
+            segments: segments.expect(FEW_THREADS),
+            sync_cost: config.sync_cost,
+            commit_micros: AtomicU64::new(0),
+        });
+        let start = |_| {
+            let own = shared.clone();
+            worker::start("journal", &shared.filled, move || own.flush_queued()).expect(FEW_THREADS)
         };
-        let Shared { for_journal, for_files } = &*shared;
-        let committers =
-            (0..lanes::count()).map(|_| start("journal".into(), &for_journal.filled, Shared::commit_journal));
-        for_journal.workers.lock().extend(committers);
-        let others = (0..threads.max(1)).map(|i| start(format!("flusher-{i}"), &for_files.filled, Shared::sync_files));
-        for_files.workers.lock().extend(others);
+        let workers = Vec::from_iter((0..lanes::count()).map(start));
+        *shared.workers.lock() = workers;
         Flusher { shared }
     }
 
@@ -85,108 +98,69 @@ impl Flusher {
 
     /// As [`Flusher::enqueue`], for logs that should share one commit of the journal.
     pub fn enqueue_all(&self, logs: impl IntoIterator<Item = Arc<dyn Flushable>>) -> bool {
-        let queue = &self.shared.for_journal;
-        let Some(is_first) = queue.push(logs) else { return false };
+        let mut queue = self.shared.queue.lock();
+        if queue.is_stopped {
+            return false;
+        }
+        let is_first = queue.logs.is_empty();
+        queue.logs.extend(logs);
+        drop(queue);
         if is_first {
-            queue.filled.wake();
+            self.shared.filled.wake();
         }
         true
     }
 
+    /// Returns how long a small flush has taken last.
+    pub(crate) fn commit_time(&self) -> Duration {
+        Duration::from_micros(self.shared.commit_micros.load(Ordering::Relaxed))
+    }
+
     /// Flushes the queued logs, then ends the workers.
     pub(crate) fn stop(&self) {
-        self.shared.for_journal.stop();
-        self.shared.for_files.stop();
+        self.shared.queue.lock().is_stopped = true;
+        self.shared.filled.wake_all();
+        let workers = std::mem::take(&mut *self.shared.workers.lock());
+        workers.into_iter().for_each(WorkerHandle::join);
+        self.shared.segments.stop();
     }
 }
 
 impl Shared {
-    /// Flushes all queued logs that the journal takes with one commit, and passes the others on.
-    fn commit_journal(&self) -> Next {
-        let logs = match self.for_journal.take(std::mem::take) {
-            Ok(logs) => logs,
-            Err(next) => return next,
+    /// Flushes the queued logs that belong into the journal with one commit, and passes the others on.
+    fn flush_queued(&self) -> Next {
+        let logs = match &mut *self.queue.lock() {
+            Queue { logs, .. } if !logs.is_empty() => std::mem::take(logs),
+            Queue { is_stopped: true, .. } => return Next::Done,
+            Queue { is_stopped: false, .. } => return Next::WhenWoken,
         };
+        let mut load = DiskLoad { syncs: self.segments.len(), staged_bytes: 0 };
         let mut staged = Vec::with_capacity(logs.len());
         for log in logs {
-            match log.begin_journaled_flush() {
-                Some(task) => staged.push((log, task)),
-                None => self.pass_on(log, None),
+            let Some(bytes) = log.plan_flush() else { continue };
+            let is_for_journal = self.sync_cost.cheaper_way(bytes, load) == Way::Journal;
+            if let Some(task) = is_for_journal.then(|| log.begin_journaled_flush()).flatten() {
+                load.staged_bytes += bytes;
+                staged.push((log, task));
+            } else {
+                load.syncs += 1;
+                self.segments.push((log, None), bytes);
             }
         }
-        // The first of these syncs commits the entries of all logs.
+        let mut began = (!staged.is_empty()).then(clock::now);
         for (log, task) in staged {
+            // The first of these syncs commits the entries of all logs.
             let result = sync(&task);
+            if let Some(began) = began.take() {
+                let took = clock::now().saturating_duration_since(began);
+                self.commit_micros.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+            }
             match log.is_busy() {
                 // A second commit of an entry only repeats the result.
-                true => self.pass_on(log, Some(task)),
+                true => self.segments.push((log, Some(task)), 0),
                 false => log.end_flush(task, result),
             }
         }
         Next::Now
-    }
-
-    fn pass_on(&self, log: Arc<dyn Flushable>, begun: Option<FlushTask>) {
-        // This queue stops only after the journal's workers have ended.
-        self.for_files.push([(log, begun)]);
-        self.for_files.filled.wake();
-    }
-
-    /// Flushes one log by syncing its files.
-    fn sync_files(&self) -> Next {
-        let (log, begun) = match self.for_files.take(|logs| logs.pop_front().expect("the queue is not empty")) {
-            Ok(first) => first,
-            Err(next) => return next,
-        };
-        if let Some(task) = begun.or_else(|| log.begin_flush()) {
-            let result = sync(&task);
-            log.end_flush(task, result);
-        }
-        Next::Now
-    }
-}
-
-/// Makes a flush durable. Appends and truncations go on meanwhile.
-fn sync(task: &FlushTask) -> io::Result<()> {
-    simulated::let_others_run();
-    let result = task.sync();
-    simulated::let_others_run();
-    result
-}
-
-impl<T> Default for Queue<T> {
-    fn default() -> Self {
-        let waiting = Mutex::new(Waiting { logs: VecDeque::new(), stopped: false });
-        Queue { waiting, filled: Signal::default(), workers: Mutex::default() }
-    }
-}
-
-impl<T> Queue<T> {
-    /// Returns whether the queue was empty, or `None` if it is stopped. The caller wakes a worker.
-    fn push(&self, logs: impl IntoIterator<Item = T>) -> Option<bool> {
-        let mut waiting = self.waiting.lock();
-        if waiting.stopped {
-            return None;
-        }
-        let was_empty = waiting.logs.is_empty();
-        waiting.logs.extend(logs);
-        Some(was_empty)
-    }
-
-    /// Lets `take` remove logs from the queue. If there are none, the error tells the worker how to go on.
-    fn take<R>(&self, take: impl FnOnce(&mut VecDeque<T>) -> R) -> Result<R, Next> {
-        let mut waiting = self.waiting.lock();
-        match (waiting.logs.is_empty(), waiting.stopped) {
-            (false, _) => Ok(take(&mut waiting.logs)),
-            (true, false) => Err(Next::WhenWoken),
-            (true, true) => Err(Next::Done),
-        }
-    }
-
-    fn stop(&self) {
-        self.waiting.lock().stopped = true;
-        self.filled.wake_all();
-        let workers = std::mem::take(&mut *self.workers.lock());
-        workers.into_iter().for_each(WorkerHandle::join);
     }
 }

@@ -150,6 +150,11 @@ impl PartitionLog {
         self.unless_failed(task)
     }
 
+    /// Returns how many bytes of the active segment are not durable.
+    pub fn unflushed_bytes(&self) -> u64 {
+        if self.durable_end() < self.log_end() { self.writer.unflushed_bytes(self.active()) } else { 0 }
+    }
+
     /// Makes everything durable that the log holds. Waits for the disk.
     pub fn flush_now(&mut self) -> io::Result<()> {
         while let Some(task) = self.begin_flush() {

@@ -190,10 +190,13 @@ impl SegmentWriter {
         self.durable_bytes = bytes;
     }
 
+    pub(crate) fn unflushed_bytes(&self, segment: &Segment) -> u64 {
+        segment.size().saturating_sub(self.durable_bytes)
+    }
+
     /// Returns the segment's bytes that are not durable and their position, if they are few enough for the journal.
     pub(crate) fn bytes_for_journal(&self, segment: &Segment) -> Option<(u64, Bytes)> {
-        let position = self.durable_bytes;
-        let length = segment.size().saturating_sub(position);
+        let (position, length) = (self.durable_bytes, self.unflushed_bytes(segment));
         if self.file.is_none() || !(1..=APPEND_BYTES_MAX).contains(&length) {
             return None;
         }

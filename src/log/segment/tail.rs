@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
-use highwater_platform::disk::direct::BlockWriter;
+use highwater_platform::disk::direct::{BlockWriter, buffer_bytes};
 use highwater_platform::disk::{self, File};
 use highwater_platform::simulated;
 use highwater_platform::threads::{self, lanes};
@@ -28,8 +28,6 @@ const BYTES_MAX: u64 = 24 << 20;
 const OVERHEAD_BYTES: u64 = 128;
 /// Smaller writes go through the page cache, because a direct one waits for the disk.
 const DIRECT_BYTES_MIN: u64 = 64 << 10;
-/// The buffer that a direct write takes while it runs.
-const DIRECT_BUFFER_BYTES: usize = 2 << 20;
 
 /// Counts the memory of the tails of one log directory.
 #[derive(Default)]
@@ -148,7 +146,8 @@ impl Tail {
             (first.position, last.is_direct && is_large, Vec::from_iter(appends.iter().map(|it| it.bytes.clone())))
         };
         let known_block = std::mem::take(&mut *last_block);
-        let buffer = is_direct.then(|| pool(Share::LogCache).try_lease(DIRECT_BUFFER_BYTES)).flatten();
+        let lease_buffer = || pool(Share::LogCache).try_lease(buffer_bytes(parts.iter().map(Bytes::len).sum()));
+        let buffer = is_direct.then(lease_buffer).flatten();
         let direct = path
             .filter(|_| buffer.is_some())
             .and_then(|path| BlockWriter::beside(file, &path(), position, known_block));

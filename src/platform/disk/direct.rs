@@ -1,6 +1,7 @@
 //! Writes that go past the page cache (O_DIRECT).
 
 use super::file::File;
+use crate::threads::lanes;
 use memmap2::MmapMut;
 use parking_lot::Mutex;
 use std::io;
@@ -10,10 +11,20 @@ use std::path::Path;
 pub const BLOCK_BYTES: usize = 4096;
 /// The most bytes of one system call, and the size of a huge page.
 const BUFFER_BYTES: usize = 2 << 20;
-/// Buffers that no write uses are kept up to this number.
-const IDLE_BUFFERS_MAX: usize = 4;
+/// The most buffers in huge pages, for each lane. Further writes take ordinary memory of their own size.
+const HUGE_BUFFERS_MAX: usize = 4;
 
-static IDLE_BUFFERS: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
+static HUGE_BUFFERS: Mutex<HugeBuffers> = Mutex::new(HugeBuffers { idle: Vec::new(), count: 0 });
+
+struct HugeBuffers {
+    idle: Vec<MmapMut>,
+    count: usize,
+}
+
+/// Returns the most memory that a write of this many bytes takes while it runs.
+pub fn buffer_bytes(bytes: usize) -> usize {
+    (bytes + BLOCK_BYTES).next_multiple_of(BLOCK_BYTES).min(BUFFER_BYTES)
+}
 
 /// Writes a file from front to back in whole blocks. Each write repeats the unfinished block of the one before, and
 /// fills its own last block with zeros. Where the file system refuses direct writes, they go through the page cache.
@@ -63,14 +74,15 @@ impl BlockWriter {
 
     /// Writes the parts one after the other. After an error the position is as it was.
     pub fn write(&mut self, parts: &[&[u8]]) -> io::Result<()> {
-        let idle = IDLE_BUFFERS.lock().pop();
-        let mut memory = idle.map_or_else(new_buffer, Ok)?;
+        let Some(mut memory) = take_huge_buffer() else {
+            let length = buffer_bytes(parts.iter().map(|part| part.len()).sum());
+            let mut memory = vec![0; length + BLOCK_BYTES];
+            let start = memory.as_ptr().align_offset(BLOCK_BYTES);
+            return self.write_through(&mut memory[start..][..length], parts);
+        };
         let start = memory.as_ptr().align_offset(BUFFER_BYTES);
         let written = self.write_through(&mut memory[start..][..BUFFER_BYTES], parts);
-        let mut idle = IDLE_BUFFERS.lock();
-        if idle.len() < IDLE_BUFFERS_MAX {
-            idle.push(memory);
-        }
+        HUGE_BUFFERS.lock().idle.push(memory);
         written
     }
 
@@ -114,14 +126,19 @@ impl BlockWriter {
     }
 }
 
-/// Maps memory in which a buffer can begin at a huge page. A virtual disk takes a write from one huge page about twice
-/// as fast as one from many small pages. The part that is never touched takes no memory.
-fn new_buffer() -> io::Result<MmapMut> {
-    let memory = MmapMut::map_anon(2 * BUFFER_BYTES)?;
+/// Returns memory in which a buffer can begin at a huge page. A virtual disk takes a write from one huge page about
+/// twice as fast as one from many small pages. The part that is never touched takes no memory.
+fn take_huge_buffer() -> Option<MmapMut> {
+    let mut buffers = HUGE_BUFFERS.lock();
+    if !buffers.idle.is_empty() || buffers.count >= HUGE_BUFFERS_MAX * usize::from(lanes::count()) {
+        return buffers.idle.pop();
+    }
+    let memory = MmapMut::map_anon(2 * BUFFER_BYTES).ok()?;
+    buffers.count += 1;
     // This is only advice, so an error does not matter.
     #[cfg(target_os = "linux")]
     let _ = memory.advise(memmap2::Advice::HugePage);
-    Ok(memory)
+    Some(memory)
 }
 
 #[cfg(test)]

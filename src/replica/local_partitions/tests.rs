@@ -135,7 +135,7 @@ fn hosted_over(
     LocalPartitions::new(LocalPartitionsParts {
         broker: BrokerId(1),
         quorum: quorum.clone(),
-        flusher: FlusherSet::start(&logs, 2),
+        flusher: FlusherSet::start(&logs, 2, None),
         folders: logs,
         controller,
         config,

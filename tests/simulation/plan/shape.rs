@@ -87,6 +87,7 @@ const LIMITS: &[(&str, &[u64])] = &[
     ("segments in a page", &[4, 2, 1_024]),
     ("snapshot entries", &[30, 10, 10_000]),
     ("swept runs", &[1, 3, 256]),
+    ("sync cost bytes", &[24 << 10, 200, 2_000]),
     ("tail bytes", &[24 << 20, 2_000, 20_000]),
     ("unchecked bytes", &[1, 2_000, 16 << 20]),
     ("whole runs", &[0, 4, 128]),
