@@ -3,6 +3,7 @@
 mod journal;
 mod log_store;
 mod many_logs;
+mod slow_flushes;
 
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under};

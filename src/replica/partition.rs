@@ -142,6 +142,7 @@ impl Partition {
         let mut actions = PendingActions::default();
         let mut state = self.state.lock();
         let result = change(&mut state, &mut actions);
+        state.flush_if_fetched(&mut actions);
         state.assert_consistent();
         drop(state);
         self.perform(actions);

@@ -6,7 +6,7 @@ use highwater_ids::*;
 use highwater_log::partition::append::Appended;
 use highwater_log::partition::reader::Chunk;
 use highwater_wire::compaction::{FollowerCompaction, LeaderCompaction};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// The answer to an append.
@@ -26,8 +26,8 @@ pub struct HighWatermarkWait(pub oneshot::Receiver<Result<Acknowledged, Partitio
 /// The news that all in-sync replicas have an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Acknowledged {
-    /// When the append was on the leader's own disk. `None` if it did not wait for that.
-    pub synced_at: Option<Instant>,
+    /// How long the append waited for the leader's own disk. `None` if it did not wait for that.
+    pub sync_time: Option<Duration>,
 }
 
 /// The moment before a transaction is verified. With it an append finds out whether the verification still holds.

@@ -9,10 +9,11 @@
 //! would hear of it only after the fetch's wait, and acks=all would wait as long.
 
 use super::mailbox::{Mailbox, Order};
+use super::slow_flushes::{Round, SlowFlushes, patience};
 use crate::context::ReplicaContext;
 use crate::error::FollowError;
 use crate::partition::Partition;
-use crate::partition::flush::sync_all;
+use crate::partition::flush::begin_syncs;
 use crate::request::{Fetched, Position};
 use crate::throttle;
 use bytes::Bytes;
@@ -21,8 +22,8 @@ use highwater_client::broker_name;
 use highwater_client::connection::Connection;
 use highwater_ids::*;
 use highwater_platform::backoff::Backoff;
-use highwater_platform::clock;
 use highwater_platform::threads::lanes;
+use highwater_platform::{clock, simulated};
 use highwater_wire::codec::{FETCH_EMPTIES_TAG, FETCH_FILLS_TAG, FETCH_LANE_TAG, FETCH_REFUSED_TAG};
 use highwater_wire::compaction::LeaderCompaction;
 use kafka_protocol::ResponseError;
@@ -92,6 +93,9 @@ pub(crate) struct Fetcher {
     /// Partitions to mention in the next fetch.
     changed: BTreeSet<TopicPartition>,
     postponed: BTreeMap<TopicPartition, Instant>,
+    slow: SlowFlushes,
+    /// The size of the last response, until its records are flushed.
+    response_bytes: usize,
     interrupted_at: Option<Instant>,
     /// The most bytes of one answer. Halved when an answer does not come in time, and raised when a large one comes
     /// soon.
@@ -111,6 +115,8 @@ impl Fetcher {
             followed: BTreeMap::new(),
             changed: BTreeSet::new(),
             postponed: BTreeMap::new(),
+            slow: SlowFlushes::default(),
+            response_bytes: 0,
             interrupted_at: None,
         }
     }
@@ -204,7 +210,9 @@ impl Fetcher {
             session.note_response(response.session_id);
             let answered_at = clock::now();
             self.node.contacts.heard(self.leader, answered_at);
-            self.raise_limit(&response, answered_at.saturating_duration_since(asked_at));
+            let records = response.responses.iter().flat_map(|it| &it.partitions).flat_map(|data| &data.records);
+            self.response_bytes = records.map(Bytes::len).sum();
+            self.raise_limit(self.response_bytes, answered_at.saturating_duration_since(asked_at));
             self.take_response(session, response);
         }
     }
@@ -257,11 +265,15 @@ impl Fetcher {
         }
     }
 
-    /// Waits while there is nothing to fetch, until a postponed partition is due or an order comes.
-    async fn pause(&self, wait: Duration) {
+    /// Waits while there is nothing to fetch, until a flush ends, a postponed partition is due or an order comes.
+    async fn pause(&mut self, wait: Duration) {
         if !self.followed.is_empty() {
-            // In both cases the loop looks at orders and postponed partitions.
-            let _waited_or_ordered = tokio::time::timeout(wait, self.interruption()).await;
+            tokio::select! {
+                biased;
+                () = self.slow.newest_ended() => {}
+                () = self.mailbox.interruption() => {}
+                () = tokio::time::sleep(wait) => {}
+            }
         }
     }
 
@@ -276,8 +288,9 @@ impl Fetcher {
         }
     }
 
-    /// Takes up the postponed partitions that are due.
+    /// Takes up the postponed partitions that are due, and those whose slow flushes have ended.
     fn resume_postponed(&mut self) {
+        self.changed.extend(self.slow.take_ended());
         let now = clock::now();
         let due: Vec<TopicPartition> =
             self.postponed.iter().filter(|(_, until)| **until <= now).map(|(id, _)| *id).collect();
@@ -291,7 +304,7 @@ impl Fetcher {
     fn wait(&self) -> Duration {
         let now = clock::now();
         let next = self.postponed.values().min().map(|until| until.saturating_duration_since(now));
-        let most = self.node.config.fetch_wait_max;
+        let most = self.node.config.fetch_wait_max.min(self.slow.wait_max(now).unwrap_or(Duration::MAX));
         next.map_or(most, |next| next.max(Duration::from_millis(1)).min(most))
     }
 
@@ -303,20 +316,33 @@ impl Fetcher {
             .filter(|(_, position)| position.needs_flush)
             .filter_map(|(id, _)| self.followed.get(id).map(|f| f.partition.clone()))
             .collect();
-        if !dirty.is_empty() {
-            sync_all(&self.node.flusher, dirty).await;
-            self.changed = positions.into_iter().map(|(id, _)| id).collect();
-            positions = self.current_positions(session);
-            // A log that is not durable after a flush went offline. A fetch would ack records that are not on the
-            // disk.
-            positions.retain(|(id, position)| {
-                if position.needs_flush {
-                    logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
-                    self.postponed.insert(*id, clock::now() + RETRY_MAX);
-                    session.remove(*id);
-                }
-                !position.needs_flush
-            });
+        let response_bytes = std::mem::take(&mut self.response_bytes);
+        if dirty.is_empty() {
+            return positions;
+        }
+        let may_go_on =
+            self.followed.len() > 1 && self.slow.response_bytes() + response_bytes <= self.affordable_bytes();
+        let (began, mut flushes) = (clock::now(), begin_syncs(&self.node.flusher, dirty));
+        let has_ended = match may_go_on {
+            true => tokio::time::timeout(patience(self.node.flusher.commit_time()), flushes.ended()).await.is_ok(),
+            false => {
+                flushes.ended().await;
+                true
+            }
+        };
+        self.changed = positions.into_iter().map(|(id, _)| id).collect();
+        positions = self.current_positions(session);
+        // A fetch would ack records that are not on the disk.
+        let partitions: BTreeSet<_> = positions.extract_if(.., |(_, it)| it.needs_flush).map(|(id, _)| id).collect();
+        partitions.iter().for_each(|id| session.remove(*id));
+        if has_ended {
+            for id in partitions {
+                logging::error!(partition = %id, "fetching pauses: a flush of this log failed; check the disk");
+                self.postponed.insert(id, clock::now() + RETRY_MAX);
+            }
+        } else if !partitions.is_empty() {
+            simulated::reached("fetch beside a slow flush");
+            self.slow.push(Round { partitions, flushes, began, response_bytes });
         }
         positions
     }
@@ -324,7 +350,7 @@ impl Fetcher {
     fn current_positions(&mut self, session: &mut FetchSession) -> Vec<(TopicPartition, Position)> {
         let mut positions = Vec::with_capacity(self.changed.len());
         for id in std::mem::take(&mut self.changed) {
-            if self.postponed.contains_key(&id) {
+            if self.postponed.contains_key(&id) || self.slow.contains(id) {
                 continue;
             }
             if let Some(until) = self.throttled_until(id) {
@@ -372,7 +398,9 @@ impl Fetcher {
         let config = &self.node.config;
         positions.into_iter().for_each(|(id, position)| session.insert(id, position));
         let partition = |position: &Position| encode(position, bytes(config.fetch_partition_bytes_max));
-        let answer_bytes_max = self.answer_bytes_max.min(self.affordable_bytes());
+        let affordable = self.affordable_bytes();
+        let left = affordable.saturating_sub(self.slow.response_bytes()).max(affordable / 8);
+        let answer_bytes_max = self.answer_bytes_max.min(left);
         let lane = (self.lane > 0 && session.is_new()).then(|| (FETCH_LANE_TAG, Bytes::from(vec![self.lane])));
         session
             .next_request(|topic, _| FetchTopic::default().with_topic_id(topic.0), partition)
@@ -388,9 +416,7 @@ impl Fetcher {
     }
 
     /// Allows larger answers if this one shows that they would come in time.
-    fn raise_limit(&mut self, response: &FetchResponse, took: Duration) {
-        let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.records);
-        let bytes: usize = records.map(Bytes::len).sum();
+    fn raise_limit(&mut self, bytes: usize, took: Duration) {
         if bytes >= self.answer_bytes_max / 2 && took < ANSWER_TIMEOUT / 2 {
             let raised = self.answer_bytes_max + self.answer_bytes_max / 4;
             self.answer_bytes_max = raised.min(self.affordable_bytes());

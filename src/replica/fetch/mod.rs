@@ -8,3 +8,4 @@
 mod fetcher;
 pub(super) mod fetchers;
 mod mailbox;
+mod slow_flushes;

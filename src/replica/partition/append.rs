@@ -11,6 +11,7 @@ use crate::error::{MirrorRefusal, PartitionError};
 use crate::leader::pace::Pace;
 use crate::request::{AppendOutcome, TransactionGuard};
 use highwater_ids::*;
+use highwater_log::config::WritePath;
 use highwater_log::error::AppendError;
 use highwater_log::partition::log::PartitionLog;
 use highwater_platform::bugs::{self, Bug};
@@ -131,6 +132,10 @@ impl PartitionState {
             self.watermarks.apply(effects, actions);
         }
         actions.flush = self.flushing.is_due_after_append(log, appended.base_offset);
+        if self.flushing.write_path_of_leader(acks) == WritePath::Deferred && !appended.duplicate {
+            actions.flush = false;
+            self.flushing.put_off();
+        }
         actions.needs_tick |= self.flushing.keep_limits(log, now_ms, actions);
         let waits = acks == -1 && !bugs::is(Bug::AckBeforeIsr);
         let wait = if waits { self.watermarks.wait_for(appended.end_offset) } else { None };

@@ -30,6 +30,17 @@ const SWITCH_BYTES_MAX: u64 = 4 << 20;
 /// No method uses `Partition::update`, because the tasks that wait for a flush are released last of all, when no
 /// lock is held.
 impl Flushable for Partition {
+    fn plan_flush(&self) -> Option<u64> {
+        let Some(mut state) = self.state.try_lock_for(LOCK_WAIT_MAX) else { return Some(u64::MAX) };
+        if state.flushing.repeat_if_under_way() {
+            self.queued_for_flush.store(false, Ordering::Release);
+            return None;
+        }
+        // A page-cache topic syncs whole segments.
+        let synced = state.log.as_ref().filter(|log| state.flushing.must_sync(log));
+        Some(synced.map_or(u64::MAX, PartitionLog::unflushed_bytes))
+    }
+
     fn begin_journaled_flush(&self) -> Option<FlushTask> {
         let state = &mut *self.state.try_lock_for(LOCK_WAIT_MAX)?;
         let task = state.flushing.begin_journaled(state.log.as_mut()?)?;
@@ -63,11 +74,12 @@ impl Flushable for Partition {
         let mut actions = PendingActions::default();
         let mut guard = self.state.lock();
         let state = &mut *guard;
+        let took = state.flushing.time_since_asked();
         let (again, through) = state.flushing.end();
         if let Some(log) = state.log.as_mut() {
             log.end_flush(&task, &result);
             if state.flushing.durability() == Durability::Sync {
-                state.watermarks.note_synced(state.flushing.ends(log).counted);
+                state.watermarks.note_synced(state.flushing.ends(log).counted, took);
             }
         }
         state.on_synced(&mut actions);
@@ -129,11 +141,29 @@ impl Partition {
     }
 }
 
-/// Hands each log to the flusher, which syncs them in parallel. Returns once the flusher has dealt with everything that
-/// the logs hold now. Their durable ends show whether it succeeded.
+/// Flushes that were asked for together. They end once the flusher has dealt with everything that the logs held then.
+/// The logs' durable ends show whether it succeeded.
+pub(crate) struct PendingFlushes(mpsc::Receiver<()>);
+
+impl PendingFlushes {
+    pub(crate) fn have_ended(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub(crate) async fn ended(&mut self) {
+        self.0.recv().await;
+    }
+}
+
+/// As [`begin_syncs`], and waits for their end.
 pub(crate) async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) {
+    begin_syncs(flushers, partitions).ended().await;
+}
+
+/// Hands each log to the flusher, which syncs them in parallel.
+pub(crate) fn begin_syncs(flushers: &FlusherSet, partitions: Vec<Arc<Partition>>) -> PendingFlushes {
     // Nothing is sent: the channel closes with the last of its senders.
-    let (open, mut closed) = mpsc::channel::<()>(1);
+    let (open, closed) = mpsc::channel::<()>(1);
     let mut by_disk: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
     for partition in partitions {
         partition.state.lock().flushing.wait(open.clone());
@@ -144,8 +174,7 @@ pub(crate) async fn sync_all(flushers: &FlusherSet, partitions: Vec<Arc<Partitio
             partitions.iter().for_each(|partition| partition.no_flush_follows());
         }
     }
-    drop(open);
-    let _ = closed.recv().await;
+    PendingFlushes(closed)
 }
 
 #[cfg(test)]

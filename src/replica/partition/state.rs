@@ -116,6 +116,11 @@ impl PartitionState {
         }
     }
 
+    /// Queues a leader's flush that was put off, once no follower is left to wait for. Any change may bring that about.
+    pub(super) fn flush_if_fetched(&mut self, actions: &mut PendingActions) {
+        actions.flush |= self.role.leader().is_some_and(|leader| self.flushing.is_due_after_fetches(leader));
+    }
+
     /// Returns `None` unless the partition is tiered and still hosted here.
     pub(crate) fn tiered(&mut self) -> Option<(&mut TierState, LocalCopy<'_>)> {
         let (tier, log, high_watermark) = (self.tier.as_deref_mut()?, self.log.as_ref()?, self.watermarks.high());

@@ -40,15 +40,15 @@ impl ProduceResults {
     pub(crate) async fn wait_for_replicas(&mut self, context: &RequestContext, begun: Instant, timeout: Duration) {
         let services = &context.services;
         let is_synced = |id, end| services.local_partitions.get(id).is_none_or(|partition| partition.has_synced(end));
-        self.wait(begun + timeout, is_synced).await;
+        self.wait(begun, timeout, is_synced).await;
         let now = Instant::now();
         services.state.catch_up.note_ack(self.bytes, now - begun, now.into_std());
     }
 
     /// `is_synced` tells whether the leader's own disk has a log up to an offset, and so which stage is to blame for a
     /// wait that failed.
-    async fn wait(&mut self, deadline: Instant, is_synced: impl Fn(TopicPartition, Offset) -> bool) {
-        let (timing, mut has_timed_out) = (&mut self.timing, false);
+    async fn wait(&mut self, begun: Instant, timeout: Duration, is_synced: impl Fn(TopicPartition, Offset) -> bool) {
+        let (timing, deadline, mut has_timed_out) = (&mut self.timing, begun + timeout, false);
         for entry in &mut self.entries {
             let Ok(outcome) = &mut entry.outcome else { continue };
             let Some(HighWatermarkWait(wait)) = outcome.wait.take() else { continue };
@@ -58,7 +58,9 @@ impl ProduceResults {
             }
             match timeout_at(deadline, wait).await {
                 Ok(Ok(Ok(acknowledged))) => {
-                    timing.synced_at = timing.synced_at.max(acknowledged.synced_at);
+                    // The leader's disk begins after the followers' fetches. The stages count its time first.
+                    let synced_at = acknowledged.sync_time.map(|time| begun.into_std() + time);
+                    timing.synced_at = timing.synced_at.max(synced_at);
                     continue;
                 }
                 Ok(Ok(Err(error))) => entry.outcome = Err(error.into()),
@@ -152,7 +154,7 @@ mod tests {
         let mut results =
             results([passes, fails, never, lost].map(|wait| stored(Some(HighWatermarkWait(wait)))).into());
         assert!(results.must_wait());
-        results.wait(Instant::now(), |_, _| true).await;
+        results.wait(Instant::now(), Duration::ZERO, |_, _| true).await;
         assert_eq!((results.timing.partition.map(|id| id.partition), results.timing.synced_at), (Some(2), None));
         assert!(!results.must_wait());
         let codes: Vec<i16> = results

@@ -290,19 +290,14 @@ fn answers_grow_only_after_a_large_one_came_soon() {
         Fetcher::new(two.node.clone(), FetcherKey { leader: BrokerId(1), is_synced: false, lane: 0 }, Arc::default());
     let most = fetcher.answer_bytes_max;
     fetcher.answer_bytes_max = ANSWER_BYTES_MIN;
-    let answer = |bytes| {
-        let data = PartitionData::default().with_records(Some(Bytes::from(vec![0; bytes])));
-        FetchResponse::default()
-            .with_responses(vec![FetchableTopicResponse::default().with_partitions(vec![data.clone(), data])])
-    };
     let soon = Duration::from_millis(100);
-    fetcher.raise_limit(&answer(ANSWER_BYTES_MIN / 5), soon);
-    fetcher.raise_limit(&answer(ANSWER_BYTES_MIN / 2), ANSWER_TIMEOUT / 2);
+    fetcher.raise_limit(ANSWER_BYTES_MIN / 5 * 2, soon);
+    fetcher.raise_limit(ANSWER_BYTES_MIN, ANSWER_TIMEOUT / 2);
     assert_eq!(fetcher.answer_bytes_max, ANSWER_BYTES_MIN, "a small or a slow answer does not raise the limit");
-    fetcher.raise_limit(&answer(ANSWER_BYTES_MIN / 4), soon);
+    fetcher.raise_limit(ANSWER_BYTES_MIN / 2, soon);
     assert_eq!(fetcher.answer_bytes_max, ANSWER_BYTES_MIN / 4 * 5);
     for _ in 0..20 {
-        fetcher.raise_limit(&answer(most), soon);
+        fetcher.raise_limit(most, soon);
     }
     assert_eq!(fetcher.answer_bytes_max, most);
 }

@@ -12,6 +12,64 @@ use highwater_platform::clock;
 use highwater_platform::disk::faults::{Fault, Operation, arm};
 use std::time::Duration;
 
+fn is_queued(replica: &Replica) -> bool {
+    replica.partition.queued_for_flush.load(Ordering::Acquire)
+}
+
+fn flush_by_hand(replica: &Replica) {
+    let task = replica.partition.begin_flush().expect("a flush is due");
+    let result = task.sync();
+    replica.partition.end_flush(task, result);
+}
+
+#[tokio::test]
+async fn a_leader_flushes_once_all_followers_have_fetched() {
+    let [one, two, three] = three(Durability::Sync);
+    // Only this test flushes.
+    one.node.flusher.stop();
+    for round in 1..=2 {
+        one.partition.append(&batch(&["a"]), -1).unwrap();
+        two.catch_up(&one).await;
+        one.partition.append(&batch(&["b"]), -1).unwrap();
+        two.catch_up(&one).await;
+        assert!(!is_queued(&one), "no ack can come before the third replica has fetched");
+        three.fetch(&one).await.unwrap();
+        assert!(is_queued(&one));
+        flush_by_hand(&one);
+        three.catch_up(&one).await;
+        assert_eq!(one.partition.status().high_watermark, Offset(2 * round), "one flush serves both appends");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_flushes_at_once_if_no_follower_is_left_to_wait_for() {
+    let [one, two, _three] = three(Durability::Sync);
+    // Only this test flushes.
+    one.node.flusher.stop();
+    one.partition.append(&batch(&["a"]), -1).unwrap();
+    two.catch_up(&one).await;
+    one.show(&image(1, &[1, 2], 0, 1, None));
+    assert!(is_queued(&one), "the missing follower has left the ISR");
+    flush_by_hand(&one);
+    one.partition.append(&batch(&["b"]), 1).unwrap();
+    assert!(is_queued(&one), "this record is acknowledged already");
+}
+
+#[tokio::test]
+async fn a_log_that_is_being_flushed_is_queued_again_afterwards() {
+    let [one, _two, _three] = three(Durability::Sync);
+    // Only this test flushes.
+    one.node.flusher.stop();
+    let records = batch(&["a"]);
+    one.partition.append(&records, 1).unwrap();
+    let task = one.partition.begin_flush().unwrap();
+    one.partition.append(&records, 1).unwrap();
+    assert_eq!((one.partition.plan_flush(), is_queued(&one)), (None, false));
+    let result = task.sync();
+    one.partition.end_flush(task, result);
+    assert_eq!((one.partition.plan_flush(), is_queued(&one)), (Some(records.bytes.len() as u64), true));
+}
+
 #[tokio::test]
 async fn a_producers_retry_queues_a_failed_flush_again() {
     let [one, _two, _three] = three(Durability::Sync);
@@ -19,7 +77,6 @@ async fn a_producers_retry_queues_a_failed_flush_again() {
     one.node.flusher.stop();
     let records = batch_of(&["a"], (7, 0, 0));
     one.partition.append(&records, -1).unwrap();
-    assert!(one.partition.queued_for_flush.load(Ordering::Acquire));
     // The flush began and failed, as it does with too many open files.
     drop(one.partition.begin_flush().expect("there is something to flush"));
     assert!(!one.partition.queued_for_flush.load(Ordering::Acquire));

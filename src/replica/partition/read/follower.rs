@@ -114,6 +114,7 @@ impl Partition {
         state.tier.iter_mut().for_each(|tier| tier.note_stranded(fetch.broker, false));
         let peers = self.peers(state, image);
         let (Some(log), Some(leader)) = (&state.log, state.role.leader_mut()) else { return };
+        state.flushing.note_fetch(leader, fetch.broker);
         // A local start rises all the time and deletes nothing, so a follower whose last record was compared by its
         // epoch need not have heard of the newest one.
         let start = log.log_start();

@@ -3,9 +3,9 @@
 //! Group commit still works: appends during a flush share the next one, which is queued as soon as this one ends.
 
 use super::actions::PendingActions;
-use crate::leader::Ends;
+use crate::leader::{Ends, LeaderState};
 use highwater_config::topic::Durability;
-use highwater_ids::Offset;
+use highwater_ids::{BrokerId, Offset};
 use highwater_log::config::WritePath;
 use highwater_log::partition::flush::FlushTask;
 use highwater_log::partition::log::PartitionLog;
@@ -39,6 +39,10 @@ pub(crate) struct Flushing {
     waiting: Vec<Waiter>,
     /// Wait for the flush under way.
     served: Vec<Waiter>,
+    /// The followers that have fetched since the first append whose flush is still put off, by their places.
+    fetched_by: Option<u64>,
+    /// When the next flush was asked for, and the one under way.
+    asked_at: [Option<Instant>; 2],
     /// When a consumer last read from this replica as a follower.
     consumed_at: Option<Instant>,
 }
@@ -54,6 +58,8 @@ impl Flushing {
             again: false,
             waiting,
             served,
+            fetched_by: None,
+            asked_at: [None; 2],
             consumed_at: None,
         }
     }
@@ -129,6 +135,37 @@ impl Flushing {
         }
     }
 
+    /// Puts off the flush of a leader's append until [`Flushing::is_due_after_fetches`].
+    pub(crate) fn put_off(&mut self) {
+        self.fetched_by.get_or_insert(0);
+    }
+
+    /// Notes that a follower is being sent records.
+    pub(crate) fn note_fetch(&mut self, leader: &LeaderState, follower: BrokerId) {
+        if let Some(fetched_by) = &mut self.fetched_by {
+            *fetched_by |= leader.followers().position(|it| it.broker == follower).map_or(0, bit_of);
+        }
+    }
+
+    /// Returns true once, when all followers that the high watermark waits for have fetched. No ack could have come
+    /// sooner, because the last of them only begins its own flush now. The leader's flush then has more records.
+    pub(crate) fn is_due_after_fetches(&mut self, leader: &LeaderState) -> bool {
+        let have_all_fetched = |fetched_by: &mut u64| {
+            let mut others = leader.followers().enumerate();
+            others.all(|(place, it)| *fetched_by & bit_of(place) != 0 || !leader.is_in_isr(it.broker))
+        };
+        let is_due = self.fetched_by.take_if(have_all_fetched).is_some();
+        if is_due {
+            self.asked_at[0].get_or_insert_with(clock::now);
+        }
+        is_due
+    }
+
+    /// Returns how long the records of the flush under way have waited for the disk.
+    pub(crate) fn time_since_asked(&self) -> Duration {
+        self.asked_at[1].map_or(Duration::ZERO, |at| clock::now().saturating_duration_since(at))
+    }
+
     /// Has a page-cache topic synced if it exceeds `flush.messages` or `flush.ms`. Returns whether the next tick must
     /// look again.
     pub(crate) fn keep_limits(&self, log: &PartitionLog, now_ms: i64, actions: &mut PendingActions) -> bool {
@@ -155,12 +192,17 @@ impl Flushing {
         self.waiting.push(waiter);
     }
 
+    /// Returns whether a flush is under way, and then asks for another one after it.
+    pub(crate) fn repeat_if_under_way(&mut self) -> bool {
+        self.again |= self.under_way;
+        self.under_way
+    }
+
     /// Begins a flush. If one is under way, another is begun after it. If there is nothing to flush, returns the
     /// waiters, which need not wait.
     #[must_use = "dropped once no lock is held"]
     pub(crate) fn begin(&mut self, log: Option<&mut PartitionLog>) -> (Option<FlushTask>, Vec<Waiter>) {
-        self.again |= self.under_way;
-        if self.under_way || self.is_paused {
+        if self.repeat_if_under_way() || self.is_paused {
             return (None, Vec::new());
         }
         let task = log.and_then(|log| match self.durability {
@@ -171,7 +213,9 @@ impl Flushing {
             Durability::PageCache => log.begin_flush_of_sealed(),
         });
         if task.is_some() {
-            (self.under_way, self.served) = (true, std::mem::take(&mut self.waiting));
+            self.note_begun();
+        } else {
+            self.asked_at[0] = None;
         }
         (task, std::mem::take(&mut self.waiting))
     }
@@ -182,8 +226,14 @@ impl Flushing {
             return None;
         }
         let task = log.begin_journaled_flush()?;
-        (self.under_way, self.served) = (true, std::mem::take(&mut self.waiting));
+        self.note_begun();
         Some(task)
+    }
+
+    fn note_begun(&mut self) {
+        (self.under_way, self.served) = (true, std::mem::take(&mut self.waiting));
+        self.asked_at = [None, Some(self.asked_at[0].unwrap_or_else(clock::now))];
+        self.fetched_by = None;
     }
 
     /// Ends the flush. Returns whether another was asked for, and the waiters of this one.
@@ -199,4 +249,9 @@ impl Flushing {
     pub(crate) fn give_up(&mut self) -> Vec<Waiter> {
         std::mem::take(&mut self.waiting)
     }
+}
+
+/// Followers beyond 64 share their bits, which can only bring a flush forward.
+fn bit_of(place: usize) -> u64 {
+    1 << (place % 64)
 }

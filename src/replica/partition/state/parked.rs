@@ -3,8 +3,8 @@
 use crate::error::PartitionError;
 use crate::request::Acknowledged;
 use highwater_ids::Offset;
-use highwater_platform::clock;
 use std::collections::VecDeque;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 pub(crate) type ReplySender = oneshot::Sender<Result<Acknowledged, PartitionError>>;
@@ -44,11 +44,10 @@ impl Parked {
     }
 
     /// Notes the time for the replies whose records have just reached the leader's disk.
-    pub(crate) fn note_synced(&mut self, durable_end: Offset) {
+    pub(crate) fn note_synced(&mut self, durable_end: Offset, took: Duration) {
         let synced = self.waiting.partition_point(|w| w.required <= durable_end);
-        let mut now = None;
-        for waiting in self.waiting.range_mut(..synced).rev().take_while(|w| w.acknowledged.synced_at.is_none()) {
-            waiting.acknowledged.synced_at = Some(*now.get_or_insert_with(clock::now));
+        for waiting in self.waiting.range_mut(..synced).rev().take_while(|w| w.acknowledged.sync_time.is_none()) {
+            waiting.acknowledged.sync_time = Some(took);
         }
     }
 
@@ -78,13 +77,13 @@ mod tests {
     fn a_reply_keeps_the_time_of_the_first_sync_that_covered_it() {
         let mut parked = Parked::default();
         let _receivers = [10, 20, 30].map(|end| parked.park(Offset(end)));
-        parked.note_synced(Offset(10));
-        let first = parked.waiting[0].acknowledged.synced_at;
-        parked.note_synced(Offset(25));
+        let [first, second] = [7, 3].map(Duration::from_millis);
+        parked.note_synced(Offset(10), first);
+        parked.note_synced(Offset(25), second);
         let mut released = Vec::new();
         parked.release(Offset(30), &mut released);
-        let times: Vec<_> = released.iter().map(|(_, acknowledged)| acknowledged.synced_at).collect();
-        assert!(first.is_some() && times[0] == first && times[1] >= first && times[2].is_none(), "{times:?}");
+        let times: Vec<_> = released.iter().map(|(_, acknowledged)| acknowledged.sync_time).collect();
+        assert_eq!(times, [Some(first), Some(second), None]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use highwater_ids::Offset;
 use highwater_log::partition::log::PartitionLog;
 use highwater_log::partition::reader::Chunk;
 use highwater_wire::compaction::LeaderCompaction;
+use std::time::Duration;
 
 /// Invariants:
 /// - log start ≤ high watermark ≤ log end. The log derives the last stable offset, which lies between the first two.
@@ -44,8 +45,8 @@ impl Watermarks {
         self.parked.first_required().is_some()
     }
 
-    pub(crate) fn note_synced(&mut self, durable_end: Offset) {
-        self.parked.note_synced(durable_end);
+    pub(crate) fn note_synced(&mut self, durable_end: Offset, took: Duration) {
+        self.parked.note_synced(durable_end, took);
     }
 
     /// Applies the leader's decisions: a new high watermark releases the replies that wait for it.
