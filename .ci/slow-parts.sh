@@ -5,7 +5,7 @@
 short_parts=(chaos-queue properties chaos-link rustdoc chaos-tier features failovers)
 # These parts compile the broker again or run for long.
 long_parts=(tests full-load bugs seeds soak install chaos-bugs fuzz older-release image targets kubernetes
-  oracle trogdor)
+  oracle trogdor costs)
 # shellcheck disable=SC2034 # .ci/slow reads it.
 all_parts=("${short_parts[@]}" "${long_parts[@]}")
 slices=14
@@ -48,6 +48,10 @@ play_part() { # NAME
     soak) soak 10m ;;
     oracle) tests/oracle/compare "${logs:?}/highwater" ;;
     trogdor) tests/oracle/trogdor "${logs:?}/highwater" ;;
+    costs)
+      cargo build --locked --release
+      benches/costs --dir "${logs:?}/costs"
+      ;;
     properties)
       echo "PROPTEST_RNG_SEED=$(seed)"
       PROPTEST_RNG_SEED=$(seed) cargo test --locked --lib
