@@ -4,10 +4,14 @@ use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::powered::{PowerCutCluster, Under, wait_for_journal, wait_for_tails};
 use crate::support::{metrics, wait_for};
 use highwater::client::connection::call_once;
+use highwater::platform::disk::File;
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    AlterReplicaLogDirsRequest, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, TopicName,
+    AlterReplicaLogDirsRequest, DescribeLogDirsRequest, FetchRequest, IncrementalAlterConfigsRequest,
+    ListOffsetsRequest, TopicName,
 };
 use kafka_protocol::protocol::Request;
 use powercut::{Fault, Policy};
@@ -204,6 +208,54 @@ fn a_failed_folder_goes_offline_alone_and_is_filled_again_once_it_is_replaced() 
     powered.start(1, Under::Nothing);
     powered.wait_in_sync("t");
     check_records(&powered, load, 6);
+}
+
+#[test]
+fn reads_that_hang_on_one_disk_hold_up_no_read_of_another() {
+    let mut powered = start("hanging-reads", 1, Under::Shim);
+    powered.create_topic("t", 2);
+    move_to(&powered, &[0, 1], "a");
+    move_to(&powered, &[1], "b");
+    check_records(&powered, start_load(&powered, 2), 2);
+    // A new process has no records in its own memory.
+    powered.stop(1);
+    powered.start(1, Under::Shim);
+    wait_ready(&powered);
+    for log in on_disk(&powered, "t") {
+        File::open(&log.join("00000000000000000000.log")).and_then(|file| file.drop_cached_pages()).expect("dropped");
+    }
+    powered.set_faults(1, &[Fault::SlowRead { below: powered.data(1).join("a"), bytes_per_second: 1 }]);
+
+    let fetch = |partition| {
+        let partition = FetchPartition::default().with_partition(partition).with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default().with_topic(TopicName("t".into())).with_partitions(vec![partition]);
+        FetchRequest::default().with_max_wait_ms(500).with_min_bytes(1).with_topics(vec![topic])
+    };
+    let search = |partition| {
+        let partition = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(1);
+        let topic = ListOffsetsTopic::default().with_name(TopicName("t".into())).with_partitions(vec![partition]);
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
+    };
+    // The clients give up, but their reads keep the threads.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (mut clients, patience) = (tokio::task::JoinSet::new(), Duration::from_secs(2));
+    for _ in 0..70 {
+        let (address, fetch, search) = (format!("127.0.0.1:{}", powered.cluster.kafka_port(1)), fetch(0), search(0));
+        let client = async move {
+            let (_, searched) = tokio::join!(
+                call_once(&address, "test", 12, &fetch, patience),
+                call_once(&address, "test", 6, &search, patience)
+            );
+            searched.is_err()
+        };
+        clients.spawn_on(client, runtime.handle());
+    }
+    assert!(!runtime.block_on(clients.join_all()).contains(&false), "the disk hangs");
+
+    let fetched = call(&powered, 12, &fetch(1)).expect("a response to the fetch");
+    assert!(fetched.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
+    let searched = call(&powered, 6, &search(1)).expect("a response to the search");
+    assert_eq!(searched.topics[0].partitions[0].offset, 0);
 }
 
 #[test]

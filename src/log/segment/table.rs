@@ -64,8 +64,15 @@ impl<R: Row> Table<R> {
                 return Ok(rows.last);
             }
         }
+        // The disk may hang. The log's owner takes this lock under the partition's, for which data threads wait.
+        let mut found = Rows { written: None, unwritten: Vec::new(), last: None, has_lost_end: false };
+        let loaded = self.load(&mut found);
         let mut rows = self.rows.write();
-        self.load(&mut rows)?;
+        // Otherwise a writer has looked at the file meanwhile, and may have changed it.
+        if rows.written.is_none() {
+            loaded?;
+            *rows = found;
+        }
         Ok(rows.last)
     }
 
