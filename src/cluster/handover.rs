@@ -65,8 +65,10 @@ impl Handover {
         let before = if self.slow_looks.0 == term { self.slow_looks.1 } else { 0 };
         let looks = if self.heeds_slowness && !faster.is_empty() { before + 1 } else { 0 };
         self.slow_looks = (term, looks % SLOW_LOOKS_MIN);
+        // A verdict has taken its time already, and a slow controller delays the changes that follow from it.
+        let due_look = if slow.contains(&me.node) { 1 } else { SLOW_LOOKS_MIN };
         (
-            if looks == SLOW_LOOKS_MIN { faster } else { Vec::new() },
+            if looks == due_look { faster } else { Vec::new() },
             if slow.contains(&me.node) { "is a slow broker" } else { "has a far slower disk" },
         )
     }
@@ -167,7 +169,7 @@ mod tests {
         let (slow, well): (&[u64], &[u64]) = (&[300, 2, 30], &[2, 2, 2]);
         assert_eq!(handovers(true, &[slow; 11]), [4, 9]);
         assert_eq!(handovers(true, &[&[300, 2, 300, 2, 2][..]; 5]), [4]);
-        assert_eq!(beside(&[BrokerId(1)], true, &[well; 5]), [4]);
+        assert_eq!(beside(&[BrokerId(1)], true, &[well; 7]), [0, 5]);
         assert!(beside(&[BrokerId(2)], true, &[well; 5]).is_empty());
         assert!(handovers(false, &[slow; 11]).is_empty());
         assert!(handovers(true, &[slow, slow, slow, slow, well, slow]).is_empty());

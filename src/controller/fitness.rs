@@ -49,8 +49,12 @@ impl ClusterHandicaps {
         matches!(worst, Some(Handicap::SlowDisk | Handicap::RefusesWrites))
     }
 
-    pub(crate) fn has_slow_disk(&self, broker: BrokerId) -> bool {
-        self.0.get(&broker).and_then(|handicaps| handicaps.worst()) == Some(Handicap::SlowDisk)
+    fn with_slow_disks(&self) -> Vec<BrokerId> {
+        self.0
+            .iter()
+            .filter(|(_, handicaps)| handicaps.worst() == Some(Handicap::SlowDisk))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub(crate) fn with_bad_disks(&self) -> BTreeSet<BrokerId> {
@@ -100,7 +104,7 @@ impl Fitness {
         }
         if now >= slow.judged_at + JUDGE_INTERVAL {
             slow.judged_at = now;
-            slow.brokers.judge(image, &self.reported_handicaps(), now);
+            slow.brokers.judge(image, &self.reported_handicaps().with_slow_disks(), now);
         }
         slow.brokers.verdicts().collect()
     }

@@ -3,7 +3,6 @@
 //! One verdict holds for all leaders, so they never take different brokers out of their ISRs. A verdict ends far more
 //! slowly than it begins, so that the ISRs do not flap.
 
-use super::fitness::ClusterHandicaps;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
 use highwater_metadata::slow_broker::{DelayReport, FollowerDelay, Lateness, Pauses, SlowBroker, SlowCause};
@@ -73,12 +72,12 @@ impl SlowBrokers {
         self.verdicts.keys().copied().filter(move |broker| !keeps_leading(broker))
     }
 
-    /// Begins and ends verdicts.
-    pub(crate) fn judge(&mut self, image: &Image, handicaps: &ClusterHandicaps, now: Instant) {
+    /// Begins and ends verdicts. `slow_disks` are the brokers whose canaries find a slow disk.
+    pub(crate) fn judge(&mut self, image: &Image, slow_disks: &[BrokerId], now: Instant) {
         self.reports.retain(|broker, (epoch, _)| is_current(image, *broker, *epoch) && image.is_alive(*broker));
         self.ended.retain(|_, (slow, at)| is_current(image, slow.broker, slow.epoch) && now < *at + RELAPSE_WITHIN);
         self.verdicts.retain(|_, (slow, _)| is_current(image, slow.broker, slow.epoch));
-        let mut signs = self.signs(handicaps);
+        let mut signs = self.signs(slow_disks);
         for (broker, (slow, last_sign)) in self.verdicts.clone() {
             if self.report_of(broker).is_some_and(|report| report.is_exempt) {
                 self.end(broker, now);
@@ -125,7 +124,7 @@ impl SlowBrokers {
         self.reports.get(&broker).map(|(_, report)| report)
     }
 
-    fn signs(&self, handicaps: &ClusterHandicaps) -> Vec<(BrokerId, Signs)> {
+    fn signs(&self, slow_disks: &[BrokerId]) -> Vec<(BrokerId, Signs)> {
         let reports = || self.reports.iter().map(|(broker, (_, report))| (*broker, report));
         let mut delays = BTreeMap::<BrokerId, Vec<FollowerDelay>>::new();
         for (leader, report) in reports() {
@@ -137,17 +136,19 @@ impl SlowBrokers {
             }
         }
         let of_delays = |(broker, delays): (&BrokerId, &Vec<FollowerDelay>)| {
-            Some((*broker, signs_of_delays(delays, handicaps.has_slow_disk(*broker))?))
+            Some((*broker, signs_of_delays(delays, slow_disks.contains(broker))?))
         };
-        let mut signs = Vec::from_iter(delays.iter().filter_map(of_delays));
-        let pausing = Vec::from_iter(reports().filter(|(_, report)| report.pauses > Pauses::Rare));
-        for (broker, report) in pausing.iter().filter(|_| 2 * pausing.len() <= self.reports.len()) {
-            let begins_verdict = report.pauses == Pauses::Constant && is_minority(pausing.len(), self.reports.len());
-            signs.push((*broker, Signs { cause: SlowCause::Pauses, begins_verdict, witnesses: usize::MAX }));
-        }
+        let pausing = |least: Pauses| reports().filter(|(_, report)| report.pauses >= least).count();
+        let are_most = |count: usize| 2 * count > self.reports.len();
         // While most brokers pause, their delays differ by chance.
-        let are_most_pausing = 2 * pausing.len() > self.reports.len();
-        signs.retain(|(broker, _)| !are_most_pausing && self.report_of(*broker).is_none_or(|it| !it.is_exempt));
+        let are_delays_usable = !are_most(pausing(Pauses::Frequent));
+        let mut signs = Vec::from_iter(delays.iter().filter(|_| are_delays_usable).filter_map(of_delays));
+        let stands_out = is_minority(pausing(Pauses::Frequent), self.reports.len());
+        for (broker, report) in reports().filter(|(_, it)| it.pauses > Pauses::Rare && !are_most(pausing(it.pauses))) {
+            let begins_verdict = report.pauses == Pauses::Constant && stands_out;
+            signs.push((broker, Signs { cause: SlowCause::Pauses, begins_verdict, witnesses: usize::MAX }));
+        }
+        signs.retain(|(broker, _)| self.report_of(*broker).is_none_or(|report| !report.is_exempt));
         signs
     }
 }

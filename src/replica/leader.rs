@@ -19,6 +19,7 @@ use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_platform::bugs::{self, Bug};
 use std::time::{Duration, Instant};
 
+pub(super) mod ack_timer;
 mod approach;
 mod backlog;
 mod deletions;

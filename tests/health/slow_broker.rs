@@ -4,26 +4,27 @@ use super::{Alerts, DEADLINE, wait_for_verdict, wait_until_leading};
 use crate::support::load::{Load, assert_exactly_once, read_all};
 use crate::support::metrics::{get, sum};
 use crate::support::powered::{PowerCutCluster, Under};
-use crate::support::{Cluster, leaders, send_signal, wait_for};
+use crate::support::{Cluster, leaders, wait_for};
 use powercut::Fault;
+use rustix::process::{Pid, Signal, kill_process};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// Pauses a node again and again, until this is dropped.
 struct Stutter(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 impl Stutter {
     fn of(cluster: &Cluster, node: u16) -> Stutter {
-        let (pid, (stop, stopped)) = (cluster.pid(node).unwrap(), mpsc::channel());
+        let (pid, (stop, stopped)) = (Pid::from_raw(cluster.pid(node).unwrap() as i32).unwrap(), mpsc::channel());
         let goes_on = move |ms| stopped.recv_timeout(Duration::from_millis(ms)) == Err(RecvTimeoutError::Timeout);
         let thread = thread::spawn(move || {
             while goes_on(60) {
-                send_signal("-STOP", pid);
+                kill_process(pid, Signal::STOP).unwrap();
                 goes_on(300);
-                send_signal("-CONT", pid);
+                kill_process(pid, Signal::CONT).unwrap();
             }
         });
         Stutter(Some((stop, thread)))
@@ -86,7 +87,7 @@ fn a_broker_whose_syncs_are_slow_leaves_the_isrs_and_returns_when_it_is_well() {
     powered.create_topic("t", 6);
     let mut load = Load::start_slow(&powered.cluster.bootstrap(), "t", 6, PAUSE);
     load.wait_acked_in(6, DEADLINE);
-    powered.set_faults(2, &[Fault::SlowSync { below: powered.data(2).join("partitions"), ms: 300 }]);
+    powered.set_faults(2, &[Fault::SlowSync { below: powered.data(2).join("partitions"), ms: 150 }]);
     wait_for_verdict(&powered.cluster, "degraded", "Broker 2 is slow: it takes");
     wait_for_isr_size(&powered.cluster, "t", 2);
     wait_until_leading(&powered.cluster, 2, 0);

@@ -1,20 +1,19 @@
 use super::*;
 use crate::testing::image_with;
 use Lateness::*;
-use highwater_metadata::handicap::{Handicap, Handicaps};
 use highwater_platform::clock;
 
 struct Scene {
     slow: SlowBrokers,
     image: Image,
-    handicaps: ClusterHandicaps,
+    slow_disks: Vec<BrokerId>,
     now: Instant,
 }
 
 impl Scene {
     fn of(brokers: i32) -> Scene {
         let (now, image) = (clock::now(), image_with(&Vec::from_iter(1..=brokers)));
-        let mut scene = Scene { slow: SlowBrokers::new(now), image, handicaps: ClusterHandicaps::default(), now };
+        let mut scene = Scene { slow: SlowBrokers::new(now), image, slow_disks: Vec::new(), now };
         (1..=brokers).for_each(|broker| _ = scene.sees(broker, &[]));
         scene
     }
@@ -36,7 +35,7 @@ impl Scene {
     fn after(&mut self, seconds: u32) -> Vec<i32> {
         for _ in 0..10 * seconds {
             self.now += Duration::from_millis(100);
-            self.slow.judge(&self.image, &self.handicaps, self.now);
+            self.slow.judge(&self.image, &self.slow_disks, self.now);
         }
         self.slow.verdicts().map(|slow| slow.broker.0).collect()
     }
@@ -82,6 +81,7 @@ fn a_pausing_broker_is_slow_only_while_most_others_are_not() {
     assert_eq!(scene.pauses(3, Pauses::Constant).after(1), [3]);
     scene.image.brokers.get_mut(&BrokerId(1)).unwrap().fenced = true;
     assert_eq!(scene.after(60), [3], "the death of another broker changes nothing");
+    assert_eq!(scene.pauses(2, Pauses::Frequent).after(60), [3]);
     assert_eq!(scene.pauses(2, Pauses::Constant).after(10), NOBODY);
 }
 
@@ -101,8 +101,7 @@ fn load_distance_and_catching_up_excuse_a_late_follower() {
     assert_eq!(Scene::of(3).sees(1, &[(3, VeryLate)]).sees(2, &[(3, CatchingUp)]).after(60), NOBODY);
     let mut scene = Scene::of(3);
     assert_eq!(scene.sees(1, &[(3, VeryLate)]).sees(2, &[(3, Distant)]).after(60), NOBODY);
-    let slow_disk = Handicaps { of_all: Some(Handicap::SlowDisk), ..Handicaps::default() };
-    scene.handicaps.0.insert(BrokerId(3), slow_disk.into());
+    scene.slow_disks.push(BrokerId(3));
     assert_eq!(scene.after(1), [3]);
 }
 

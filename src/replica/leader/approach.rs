@@ -4,7 +4,7 @@
 //! it. So the high watermark waits for such a follower once, for a moment.
 
 use super::LeaderState;
-use super::isr::Peers;
+use super::isr::{Approach, Peers};
 use highwater_ids::Offset;
 use std::time::{Duration, Instant};
 
@@ -14,20 +14,6 @@ const UNAIDED_TIME: Duration = Duration::from_millis(250);
 const WAIT_MARGIN: Duration = Duration::from_millis(50);
 /// The pause after a wait in vain, in multiples of `replica.lag.time.max.ms`.
 const NEXT_WAIT_AFTER: u32 = 5;
-
-/// How near a follower outside the ISR is to joining it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Approach {
-    #[default]
-    Behind,
-    /// The follower keeps up. The high watermark may wait for it from this time on.
-    Trailing {
-        due: Instant,
-    },
-    Awaited {
-        until: Instant,
-    },
-}
 
 impl LeaderState {
     /// Called when a follower that may not join yet has acknowledged a record after `delay`.

@@ -1,8 +1,7 @@
 //! A leader's knowledge of each other replica, and its ISR proposal under way.
 
-use super::approach::Approach;
+use super::ack_timer::AckTimer;
 use super::backlog::{Backlog, Missing};
-use super::timing::AckTimer;
 use highwater_ids::*;
 use highwater_metadata::command::IsrProposal;
 use std::time::{Duration, Instant};
@@ -65,6 +64,20 @@ pub(crate) struct Progress {
     pub approach: Approach,
     /// The follower's present process has left the ISR because it lagged, and has not joined again.
     pub has_left_for_lag: bool,
+}
+
+/// How near a follower outside the ISR is to joining it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Approach {
+    #[default]
+    Behind,
+    /// The follower keeps up. The high watermark may wait for it from this time on.
+    Trailing {
+        due: Instant,
+    },
+    Awaited {
+        until: Instant,
+    },
 }
 
 /// The ends of a follower's log and of the leader's log at one moment, to tell later whether the follower catches up.

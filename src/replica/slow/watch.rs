@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-const PINGS: usize = 5;
-/// No further ping begins after this time.
+const PINGS_MIN: usize = 3;
+const PINGS_MAX: usize = 5;
+/// No ping beyond the minimum begins after this time.
 const PINGS_TIME: Duration = Duration::from_millis(500);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection for pings is closed after this time without one.
@@ -124,13 +125,13 @@ async fn ping(kept: Option<Connection>, connector: &Connector, address: &str) ->
         Some(connection) => connection,
         None => Connection::open_with(connector, address, "highwater-distance", PING_TIMEOUT).await.ok()?,
     };
-    let (mut times, first) = (Vec::with_capacity(PINGS), clock::now());
+    let (mut times, first) = (Vec::with_capacity(PINGS_MAX), clock::now());
     let mut began = first;
-    while times.len() < 2 || (times.len() < PINGS && began < first + PINGS_TIME) {
+    while times.len() < PINGS_MIN || (times.len() < PINGS_MAX && began < first + PINGS_TIME) {
         connection.negotiate(PING_TIMEOUT).await.ok()?;
         let now = clock::now();
         times.push(now.saturating_duration_since(std::mem::replace(&mut began, now)));
     }
     times.sort_unstable();
-    Some((if times[0] < DISTANT_MIN { times[0] } else { times[(times.len() - 1) / 2] }, connection))
+    Some((if times[0] < DISTANT_MIN { times[0] } else { times[times.len() / 2] }, connection))
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::leader::timing::Delays;
+use crate::leader::ack_timer::Delays;
 use Lateness::*;
 use highwater_platform::clock;
 
