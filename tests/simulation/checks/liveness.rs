@@ -69,7 +69,7 @@ fn known_limit(
     if seam::reached().contains_key("log not opened") && weak.iter().any(waits_for_broken) {
         return Some("waits for the only trusted replica");
     }
-    // A slow follower stays in the ISR, and delays each write of a transaction.
+    // A slow follower may stay in the ISR, and then delays each write of a transaction.
     let is_slow = run.plan.lasting.as_ref().is_some_and(|fault| fault.kind == Kind::SlowDisk);
     (is_slow && has_timeouts && *needs == Needs::Transactions).then_some("transactions too slow for a slow disk")
 }

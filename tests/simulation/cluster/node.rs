@@ -52,6 +52,8 @@ pub struct Node {
     holds: Cell<usize>,
     /// Whether a disk has failed, so that the node may end by itself.
     pub may_fail: Cell<bool>,
+    /// The faults that pause the node again and again. It is then mostly paused, but not down.
+    pub stutters: Cell<usize>,
     /// How the next process dies, and after how many changes of its disks.
     pub next_death: Cell<Option<(u64, Death)>>,
     /// Whether the next process plays the release before this one. The supervisor resets it if that release is refused.
@@ -80,6 +82,7 @@ impl Node {
             process: RefCell::default(),
             holds: Cell::new(0),
             may_fail: Cell::new(false),
+            stutters: Cell::new(0),
             next_death: Cell::new(None),
             is_older: Cell::new(false),
             runs_older: Cell::new(false),

@@ -21,7 +21,9 @@ pub async fn stutter(nodes: &[Rc<Node>], pause: Duration, end: impl Future<Outpu
             machine::sleep(RUNNING_TIME).await;
         }
     });
+    nodes.iter().for_each(|node| node.stutters.update(|count| count + 1));
     select(pin!(join_all(stuttering)), pin!(end)).await;
+    nodes.iter().for_each(|node| node.stutters.update(|count| count - 1));
     nodes.iter().filter_map(|node| node.process()).for_each(|process| process.resume());
 }
 

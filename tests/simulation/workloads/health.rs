@@ -88,7 +88,7 @@ async fn watch(run: &Run, failing: &Failing) {
             }
             note(working, node.id, matches!(verdict, Some(Verdict::Healthy | Verdict::Degraded)));
             note(healthy, node.id, verdict == Some(Verdict::Healthy));
-            note(down, node.id, node.process().is_none_or(|process| process.is_paused()));
+            note(down, node.id, node.process().is_none_or(|process| process.is_paused() && node.stutters.get() == 0));
         }
         since.iter_mut().for_each(|times| times.retain(|id, _| run.cluster.node(*id).is_some()));
         report::count("verdicts on health", verdicts.iter().flatten().count());
