@@ -167,7 +167,7 @@ impl FollowerHistory {
             ..OFTEN_LATE_WINDOWS_MIN => Lateness::Prompt,
             _ if !is_distance_known => Lateness::Unknown,
             _ if self.is_busy_and_distant() => Lateness::Distant,
-            ..LATE_WINDOWS_MIN => Lateness::OftenLate,
+            OFTEN_LATE_WINDOWS_MIN..LATE_WINDOWS_MIN => Lateness::OftenLate,
             _ if late(VERY_LATE_FLOOR_FACTOR * delay_min, VERY_LATE_FACTOR).count() < LATE_WINDOWS_MIN => {
                 Lateness::Late
             }
