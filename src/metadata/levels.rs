@@ -127,6 +127,7 @@ features! {
     6 LargeScheduledBatches "batches of schedule topics that expand beyond 64 MiB";
     /// Release 0.5 keeps the fetch sessions of only four lanes of a follower.
     6 ManyFetchLanes "more than four fetchers for each leader";
+    6 SlowFollowerConfigs "changes of highwater.slow.follower.* at run time";
 }
 
 impl Feature {

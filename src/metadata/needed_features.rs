@@ -12,7 +12,7 @@ use super::levels::Feature;
 use super::mirror_change::{LeaderReport, MirrorChange};
 use super::schemas::upload;
 use highwater_config::broker::BrokerConfigs;
-use highwater_config::{assignment_interval, limits, schedule, schemas, share, topic, topic_tiering};
+use highwater_config::{assignment_interval, limits, schedule, schemas, share, storage, topic, topic_tiering};
 use highwater_proto::metadata::change::Kind;
 use highwater_proto::metadata::{Change, SchemasChange};
 use prost::Message;
@@ -126,6 +126,9 @@ pub fn of_config(name: &str, value: &str) -> Option<Feature> {
         _ if name == topic::PROTECTED.name() => Some(Feature::Protection),
         _ if name == topic_tiering::DOWNLOAD.name() => Some(Feature::TierDownload),
         _ if name == assignment_interval::CONSUMER.name() => Some(Feature::ConsumerAssignmentInterval),
+        _ if name == storage::SLOW_FOLLOWER_ENABLE.name() || name == storage::SLOW_FOLLOWER_DELAY_MIN.name() => {
+            Some(Feature::SlowFollowerConfigs)
+        }
         _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
             Some(Feature::HostOverrides)
         }
