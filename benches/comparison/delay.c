@@ -96,7 +96,7 @@ static void hold_arrivals(int64_t delay) {
         buffers[n] = (struct iovec){&messages[n], sizeof messages[n]};
         headers[n].msg_hdr = (struct msghdr){.msg_iov = &buffers[n], .msg_iovlen = 1};
     }
-    int count = recvmmsg(queue, headers, RECEIVED_MAX, MSG_DONTWAIT, NULL);
+    int count = recvmmsg(queue, headers, RECEIVED_MAX, MSG_DONTWAIT, nullptr);
     if (count < 0 && errno != EAGAIN) err(1, "cannot read from netfilter");
     int64_t due = now() + delay;
     for (int n = 0; n < count; n++) {
@@ -130,7 +130,7 @@ int main(int count, char **words) {
         // A sleep lasts longer than it should, so aim at the earliest time that is allowed.
         int64_t left = released < arrived ? held[released % HELD_MAX].due - EARLY_NANOSECONDS / 2 - now() : 1000000000;
         struct timespec timeout = {left > 0 ? left / 1000000000 : 0, left > 0 ? left % 1000000000 : 0};
-        if (ppoll(&(struct pollfd){queue, POLLIN, 0}, 1, &timeout, NULL) > 0) hold_arrivals(delay);
+        if (ppoll(&(struct pollfd){queue, POLLIN, 0}, 1, &timeout, nullptr) > 0) hold_arrivals(delay);
         release_due();
     }
 }

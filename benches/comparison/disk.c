@@ -50,7 +50,7 @@ static double now(void) {
 
 static void sleep_until(double seconds) {
     struct timespec time = {(time_t)seconds, (long)((seconds - (time_t)seconds) * 1e9)};
-    while (seconds > now() && clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, NULL) == EINTR) {}
+    while (seconds > now() && clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &time, nullptr) == EINTR) {}
 }
 
 // Returns the time at which the bucket has had these tokens.
@@ -91,7 +91,7 @@ static void write_caps(const struct fuse_in_header *request, const struct fuse_w
     double bytes, requests;
     memcpy(text, range + 1, range->size < sizeof text ? range->size : sizeof text - 1);
     if (sscanf(text, "%lf %lf", &bytes, &requests) != 2 || !(bytes > 0 && requests > 0))
-        return respond(request, EINVAL, NULL, 0);
+        return respond(request, EINVAL, nullptr, 0);
     byte_bucket.tokens_per_second = bytes, request_bucket.tokens_per_second = requests;
     respond(request, 0, &(struct fuse_write_out){.size = range->size}, sizeof(struct fuse_write_out));
 }
@@ -103,7 +103,7 @@ static void serve(const struct fuse_in_header *request) {
         const struct fuse_write_in *range = body;
         if (request->nodeid == CAPS) return write_caps(request, range);
         if (request->nodeid != IMAGE || range->offset + range->size > image_bytes)
-            return respond(request, EIO, NULL, 0);
+            return respond(request, EIO, nullptr, 0);
         memcpy(image + range->offset, range + 1, range->size);
         wait_for_caps(range->size);
         written_bytes += range->size, writes++;
@@ -112,12 +112,12 @@ static void serve(const struct fuse_in_header *request) {
     case FUSE_FSYNC:
         sleep_until(now() + flush_seconds);
         flushes++;
-        return respond(request, 0, NULL, 0);
+        return respond(request, 0, nullptr, 0);
     case FUSE_READ: {
         const struct fuse_read_in *range = body;
         if (request->nodeid == COUNTERS) return read_counters(request, range);
         if (request->nodeid != IMAGE || range->offset + range->size > image_bytes)
-            return respond(request, EIO, NULL, 0);
+            return respond(request, EIO, nullptr, 0);
         wait_for_caps(range->size);
         read_bytes += range->size, reads++;
         return respond(request, 0, image + range->offset, range->size);
@@ -140,7 +140,7 @@ static void serve(const struct fuse_in_header *request) {
                         : !strcmp(body, "caps")     ? CAPS
                                                     : 0;
         struct fuse_entry_out entry = {node, 0, CACHE_SECONDS, CACHE_SECONDS, .attr = attributes(node)};
-        return node ? respond(request, 0, &entry, sizeof entry) : respond(request, ENOENT, NULL, 0);
+        return node ? respond(request, 0, &entry, sizeof entry) : respond(request, ENOENT, nullptr, 0);
     }
     case FUSE_GETATTR: {
         struct fuse_attr_out found = {CACHE_SECONDS, .attr = attributes(request->nodeid)};
@@ -157,19 +157,19 @@ static void serve(const struct fuse_in_header *request) {
     case FUSE_INTERRUPT:
         return;
     default:
-        return respond(request, ENOSYS, NULL, 0);
+        return respond(request, ENOSYS, nullptr, 0);
     }
 }
 
 int main(int count, char **words) {
     if (count != 6) errx(2, "expected MOUNT_POINT SIZE_BYTES BYTES_PER_SECOND REQUESTS_PER_SECOND FLUSH_MICROSECONDS");
-    image_bytes = strtoull(words[2], NULL, 10);
+    image_bytes = strtoull(words[2], nullptr, 10);
     byte_bucket.tokens_per_second = atof(words[3]);
     request_bucket.tokens_per_second = atof(words[4]);
     flush_seconds = atof(words[5]) / 1e6;
     prctl(PR_SET_TIMERSLACK, 1);
 
-    image = mmap(NULL, image_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    image = mmap(nullptr, image_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (image == MAP_FAILED) err(1, "cannot allocate the image");
     madvise(image, image_bytes, MADV_HUGEPAGE);
     // The first touch of a page is slow on virtual machines, so it must not happen in a measurement.

@@ -15,7 +15,7 @@ def running(name: str, directory: Path, *arguments: object) -> Iterator[int]:
     """Builds a program in the directory, starts it, and waits until it is ready. Yields its process id."""
     program = directory / name
     if not program.exists():
-        machine.run("cc", "-O2", "-o", program, Path(__file__).with_name(f"{name}.c"))
+        machine.run("cc", "-std=gnu23", "-O2", "-o", program, Path(__file__).with_name(f"{name}.c"))
     command = [*machine.ENDS_WITH_PARENT, program, *map(str, arguments)]
     # A session of its own keeps Ctrl-C away, because a disk must work until it is unmounted.
     with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as process:

@@ -5,7 +5,6 @@
 #include <librdkafka/rdkafka.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -31,7 +30,7 @@ static int64_t now(void) {
 }
 
 static void sleep_for(int64_t nanoseconds) {
-    nanosleep(&(struct timespec){nanoseconds / 1000000000, nanoseconds % 1000000000}, NULL);
+    nanosleep(&(struct timespec){nanoseconds / 1000000000, nanoseconds % 1000000000}, nullptr);
 }
 
 static void check(rd_kafka_resp_err_t error, const char *action) {
@@ -48,13 +47,13 @@ static void count_ack(rd_kafka_t *producer, const rd_kafka_message_t *message, v
 static rd_kafka_t *client(rd_kafka_type_t type) {
     char error[512];
     rd_kafka_conf_t *settings = rd_kafka_conf_new();
-    rd_kafka_conf_set(settings, "bootstrap.servers", load.bootstrap, NULL, 0);
+    rd_kafka_conf_set(settings, "bootstrap.servers", load.bootstrap, nullptr, 0);
     if (type == RD_KAFKA_PRODUCER) {
         rd_kafka_conf_set_dr_msg_cb(settings, count_ack);
     } else {
         // librdkafka needs a group's name even for partitions that the program assigns.
-        rd_kafka_conf_set(settings, "group.id", "compare", NULL, 0);
-        rd_kafka_conf_set(settings, "enable.auto.commit", "false", NULL, 0);
+        rd_kafka_conf_set(settings, "group.id", "compare", nullptr, 0);
+        rd_kafka_conf_set(settings, "enable.auto.commit", "false", nullptr, 0);
     }
     rd_kafka_t *created = rd_kafka_new(type, settings, error, sizeof error);
     if (!created) errx(1, "cannot create a client: %s", error);
@@ -85,12 +84,12 @@ static void *consume(void *unused) {
         }
         rd_kafka_message_destroy(message);
     }
-    return NULL;
+    return nullptr;
 }
 
 static void produce(void) {
     rd_kafka_t *producer = client(RD_KAFKA_PRODUCER);
-    rd_kafka_topic_t *topic = rd_kafka_topic_new(producer, load.topic, NULL);
+    rd_kafka_topic_t *topic = rd_kafka_topic_new(producer, load.topic, nullptr);
     const struct rd_kafka_metadata *metadata;
     check(rd_kafka_metadata(producer, 0, topic, &metadata, PATIENCE_MS), "describe the topic");
     rd_kafka_metadata_destroy(metadata);
@@ -112,7 +111,7 @@ static void produce(void) {
         memcpy(value, &due, sizeof due);
         int32_t key = load.keys ? random() % load.keys : 0;
         if (!rd_kafka_produce(topic, RD_KAFKA_PARTITION_UA, RD_KAFKA_MSG_F_COPY, value, sizeof value,
-                              load.keys ? &key : NULL, load.keys ? sizeof key : 0, NULL)) {
+                              load.keys ? &key : nullptr, load.keys ? sizeof key : 0, nullptr)) {
             if (++load.sent % 256 == 0) rd_kafka_poll(producer, 0);
         } else if (rd_kafka_last_error() == RD_KAFKA_RESP_ERR__QUEUE_FULL) {
             rd_kafka_poll(producer, 10);
@@ -131,12 +130,12 @@ static void run(void) {
     load.begin = load.end = INT64_MAX;
     load.consumer = client(RD_KAFKA_CONSUMER);
     assign_at_ends();
-    if (pthread_create(&reader, NULL, consume, NULL)) errx(1, "cannot start the consumer's thread");
+    if (pthread_create(&reader, nullptr, consume, nullptr)) errx(1, "cannot start the consumer's thread");
     produce();
     for (int64_t deadline = now() + (int64_t)PATIENCE_MS * MILLISECOND; load.received < load.acked && now() < deadline;)
         sleep_for(10 * MILLISECOND);
     load.is_over = true;
-    pthread_join(reader, NULL);
+    pthread_join(reader, nullptr);
     rd_kafka_destroy(load.consumer);
     printf("%" PRId64 " %" PRId64 " %" PRId64 " %" PRId64, load.sent, load.acked, load.acked_in_time, load.received);
     for (int bucket = 0; bucket < BUCKETS; bucket++)

@@ -39,7 +39,7 @@ def build(library: str, java: list[str], prefix: Path | None, directory: Path) -
     places = [f"-I{prefix}/include", f"-L{prefix}/lib", f"-Wl,-rpath,{prefix}/lib"] if prefix else []
     try:
         source = Path(__file__).with_name("load.c")
-        machine.run("cc", "-O2", "-pthread", "-o", directory / "load", source, *places, "-lrdkafka")
+        machine.run("cc", "-std=gnu23", "-O2", "-pthread", "-o", directory / "load", source, *places, "-lrdkafka")
     except Failure as failure:
         raise Failure(f"{failure}\ninstall librdkafka with its headers, or give --librdkafka") from failure
     return [directory / "load"]

@@ -114,7 +114,7 @@ def settle(nodes: list[SlowNode]) -> None:
 def three_nodes(tools: Tools, settings: dict) -> Iterator[list[SlowNode]]:
     with cluster_directory(tools) as directory, ExitStack() as cleanup:
         source = Path(__file__).with_name("preload.c")
-        run("cc", "-O2", "-shared", "-fPIC", f"-DSLOWDOWN={SLOWDOWN}", source, "-o", directory / "preload.so")
+        run("cc", "-std=gnu23", "-O2", "-shared", "-fPIC", f"-DSLOWDOWN={SLOWDOWN}", source, "-o", directory / "preload.so")
         nodes = []
         for number, port in zip(itertools.count(1), tools.ports()):
             node = SlowNode(number, port, tools.highwater, directory / f"node-{number}", None, is_counted=number < 3)

@@ -16,7 +16,6 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -70,14 +69,14 @@ int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, str
     NEXT(clock_nanosleep);
     struct timespec real = stretched(time);
     (void)rest;
-    return next(clock, flags, &real, NULL);
+    return next(clock, flags, &real, nullptr);
 }
 
 int nanosleep(const struct timespec *time, struct timespec *rest) {
     NEXT(nanosleep);
     struct timespec real = stretched(time);
     (void)rest;
-    return next(&real, NULL);
+    return next(&real, nullptr);
 }
 
 // Rust's locks and condition variables wait through this function.
@@ -145,6 +144,6 @@ __attribute__((constructor)) static void listen_for_signal(void) {
     pthread_t thread;
     is_control = true;
     sigaddset(&signals, SIGUSR2);
-    pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    pthread_create(&thread, NULL, write_counts, NULL);
+    pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+    pthread_create(&thread, nullptr, write_counts, nullptr);
 }

@@ -8,7 +8,7 @@ all_forms=(wheel tarball deb rpm dependencies image)
 # Prints why this machine cannot build a form, or nothing if it can.
 obstacle_to() { # FORM PROCESSOR
   case $1 in
-    wheel) [ -n "$(python_with_wheel)" ] || echo "it needs Python 3.11 or newer with the package wheel (python3-wheel)" ;;
+    wheel) [ -n "$(python_with_wheel)" ] || echo "it needs the Python package wheel; run: pip install wheel" ;;
     deb) have dpkg-deb || echo "dpkg-deb is missing; install the package dpkg" ;;
     rpm) have rpmbuild || echo "rpmbuild is missing; install the package rpm or rpm-build" ;;
     image)

@@ -1,7 +1,5 @@
 """Finds the `highwater` binary of this wheel."""
 
-from __future__ import annotations
-
 import functools
 from pathlib import Path
 

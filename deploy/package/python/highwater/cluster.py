@@ -1,7 +1,5 @@
 """A temporary cluster, and the faults that a test can give it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -12,14 +10,13 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, TypeVar, Union
+from typing import Any, Self
 
 from . import dev_process
 from .binary import find_binary
 from .errors import CommandError, HighwaterError
 
-Configs = Mapping[str, Union[str, int, float, bool]]
-T = TypeVar("T")
+Configs = Mapping[str, str | int | float | bool]
 
 TIMEOUT_S = 60.0
 POLL_S = 0.05
@@ -189,7 +186,7 @@ class Cluster:
         # The directory is still there only if `dev` was killed.
         shutil.rmtree(self.dir, ignore_errors=True)
 
-    def __enter__(self) -> Cluster:  # noqa: PYI034 (Python 3.9 has no Self)
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(
@@ -227,7 +224,7 @@ class _NotYet(Exception):
     """The reason why an awaited state has not come yet."""
 
 
-def _wait(awaited: str, timeout: float, attempt: Callable[[], T]) -> T:
+def _wait[T](awaited: str, timeout: float, attempt: Callable[[], T]) -> T:
     """Repeats an attempt until it succeeds. Commands may fail meanwhile, for example during an election."""
     began = time.monotonic()
     while True:

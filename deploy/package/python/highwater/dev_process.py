@@ -1,7 +1,5 @@
 """Starts and ends the `highwater dev` process that owns the nodes and their directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors

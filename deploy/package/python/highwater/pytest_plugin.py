@@ -3,8 +3,6 @@
 pytest loads this module in every run of the environment, so it must not use newer APIs such as the stash of pytest 7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Any
 
@@ -33,7 +31,7 @@ def highwater_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Adds the ends of the nodes' logs to the report of a failure, also for clusters from the user's own fixtures."""
     report = (yield).get_result()
     if report.failed and report.when != "teardown":

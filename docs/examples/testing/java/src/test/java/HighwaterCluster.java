@@ -1,7 +1,7 @@
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.lang.ProcessBuilder.Redirect;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /** A temporary cluster on free ports. It ends with {@link #close}, or with this JVM. */
 final class HighwaterCluster implements AutoCloseable {
@@ -21,13 +21,13 @@ final class HighwaterCluster implements AutoCloseable {
     }
 
     String bootstrap() {
-        return described.get("bootstrap").asText();
+        return described.get("bootstrap").asString();
     }
 
     /** Does one of "kill", "start", "pause" and "resume" to a node. */
     void control(String action, int node) throws IOException, InterruptedException {
         Process command = new ProcessBuilder("highwater", "dev", action, String.valueOf(node),
-                "--dir", described.get("dir").asText()).redirectErrorStream(true).start();
+                "--dir", described.get("dir").asString()).redirectErrorStream(true).start();
         String output = new String(command.getInputStream().readAllBytes());
         if (command.waitFor() != 0) {
             throw new IOException(output);
