@@ -8,7 +8,7 @@ ARG BINARY_STAGE=build
 # deploy/package/build names the Debian of another processor here.
 ARG BASE_IMAGE=debian:bookworm-slim
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo

@@ -28,14 +28,18 @@ jobs:
             exit 1
           fi
 
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+
       # qemu-user-static lets Docker run the steps of the arm64 image.
       - name: Install the tools
         run: |
           sudo apt-get update
-          sudo apt-get install -y --no-install-recommends binutils-multiarch qemu-user-static rpm python3-venv
+          sudo apt-get install -y --no-install-recommends binutils-multiarch qemu-user-static rpm
           sudo systemctl restart systemd-binfmt
-          rustup toolchain install 1.94.0 --profile minimal --target aarch64-unknown-linux-gnu
-          rustup default 1.94.0
+          rustup toolchain install 1.100.1 --profile minimal --target aarch64-unknown-linux-gnu
+          rustup default 1.100.1
           python3 -m venv "$RUNNER_TEMP/tools"
           "$RUNNER_TEMP/tools/bin/pip" install cargo-zigbuild==0.24.1 ziglang==0.15.2 wheel
           echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"

@@ -33,16 +33,25 @@ jobs:
 
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
 
-      # The runner has a JDK, Maven and Node.js.
-      - name: Install the oldest supported Rust and the clients
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: "25"
+
+      - uses: actions/setup-node@v4
+        with:
+          node-version-file: tests/clients/node/package.json
+
+      # The runner has Maven.
+      - name: Install Rust and the clients
         run: |
-          rustup toolchain install 1.94.0 --profile minimal
-          rustup default 1.94.0
+          rustup toolchain install 1.100.1 --profile minimal
+          rustup default 1.100.1
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends kcat
-          pip install kafka-python python-snappy lz4 zstandard 'confluent-kafka>=2.15' pytest wheel
+          pip install kafka-python python-snappy lz4 zstandard 'confluent-kafka>=2.16' pytest wheel
 
       # Some tests and Chromium's sandbox need user namespaces, which Ubuntu restricts.
       - name: Allow user namespaces

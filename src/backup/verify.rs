@@ -133,7 +133,7 @@ impl Verifier {
         while let Some((segment, outcome)) = checks.next().await {
             if let Err(error) = outcome {
                 let damage = Unreadable::of(segment.base.max(entry.start)..segment.end, error).map_err(refused)?;
-                unreadable.extend(Some(damage).filter(|_| unreadable.len() < PROBLEMS_MAX));
+                unreadable.extend((unreadable.len() < PROBLEMS_MAX).then_some(damage));
             }
             self.report.segments += 1;
             self.report.bytes += segment.object_bytes();

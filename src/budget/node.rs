@@ -62,5 +62,5 @@ pub fn divide(measured_bytes: usize) {
 
 /// Tells a stalled connection whether it must close. This is the last resort of a node that is near its limit.
 pub fn must_shed_client() -> bool {
-    budget().clients_to_shed.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok()
+    budget().clients_to_shed.try_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok()
 }

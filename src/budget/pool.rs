@@ -205,7 +205,7 @@ impl Pool {
     fn take(&self, bytes: usize, may_exceed: bool) -> bool {
         let limit = self.limit();
         let fits = |used: usize| bytes <= limit.saturating_sub(used) || may_exceed && used <= limit / 4;
-        self.used.fetch_update(SeqCst, SeqCst, |used| fits(used).then(|| used + bytes)).is_ok()
+        self.used.try_update(SeqCst, SeqCst, |used| fits(used).then(|| used + bytes)).is_ok()
     }
 
     fn wake(&self) {

@@ -97,8 +97,8 @@ impl LineFormat {
             Ok(value)
         };
         let format = LineFormat {
-            key_separator: Some(separator("key.separator", "\t")?).filter(|_| has_key),
-            headers_delimiter: Some(separator("headers.delimiter", "\t")?).filter(|_| has_headers),
+            key_separator: has_key.then_some(separator("key.separator", "\t")?),
+            headers_delimiter: has_headers.then_some(separator("headers.delimiter", "\t")?),
             headers_separator: separator("headers.separator", ",")?,
             header_key_separator: separator("headers.key.separator", ":")?,
             null_marker: properties.take("null.marker"),

@@ -16,7 +16,10 @@
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
 //! | `config`, `error`, `damage` | the configs and errors of a log, and the note of a damaged range |
 
-#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests stand outside the platform seam")
+)]
 
 mod segment;
 

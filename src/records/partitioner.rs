@@ -6,13 +6,12 @@ fn murmur2(data: &[u8]) -> i32 {
     const M: u32 = 0x5bd1_e995;
     let length = u32::try_from(data.len()).expect("keys are far below 4 GiB");
     let mut hash = SEED ^ length;
-    let mut words = data.chunks_exact(4);
-    for word in words.by_ref() {
-        let mut k = u32::from_le_bytes(word.try_into().expect("chunks of four")).wrapping_mul(M);
+    let (words, tail) = data.as_chunks();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k = (k ^ (k >> 24)).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }
-    let tail = words.remainder();
     if !tail.is_empty() {
         for (position, byte) in tail.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * position);

@@ -129,7 +129,7 @@ impl View {
     pub fn by_id(&self, id: SchemaId, scope: &str) -> Outcome<Found> {
         let (context, name) = split(scope);
         let in_subject =
-            Some(scope).filter(|_| !name.is_empty()).and_then(|subject| self.in_subject(id, subject, Shown::All));
+            (!name.is_empty()).then_some(scope).and_then(|subject| self.in_subject(id, subject, Shown::All));
         let in_context = || match id {
             SchemaId::Number(number) => self.uses_of_id(context, number).next(),
             SchemaId::Guid(guid) => self.uses_of_guid(guid).next(),

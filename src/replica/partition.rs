@@ -287,7 +287,8 @@ impl Partition {
 
     /// Returns the status unless the partition has stopped. It then has no log, which is not the same as an empty one.
     pub fn open_status(&self) -> Option<PartitionStatus> {
-        Some(self.status()).filter(|_| self.state.lock().log.is_some())
+        let status = self.status();
+        self.state.lock().log.is_some().then_some(status)
     }
 
     /// Returns the status if this replica leads. Does not wait for a follower's truncation.

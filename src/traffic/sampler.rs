@@ -18,7 +18,7 @@ const WAKE_LATE_MS: i64 = 5;
 pub(crate) async fn run(local: Arc<LocalTraffic>) {
     let (mut had_traffic, mut recorded) = (false, Arc::<Lags>::default());
     local.add_reading(None);
-    for tick in 1u64.. {
+    for tick in 1..u64::MAX {
         let wait_ms = FINE_STEP_MS - clock::wall_ms() % FINE_STEP_MS + WAKE_LATE_MS;
         tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
         let now_ms = clock::wall_ms();

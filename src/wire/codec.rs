@@ -6,7 +6,7 @@
 //! response frame: correlation id i32 · [tagged fields] · body
 //! ```
 
-use super::apis::{self, Api, Declared};
+use super::apis::{self, Declared};
 use super::guard::{self, GuardError};
 use super::lossy;
 use super::structs::Output;
@@ -100,20 +100,12 @@ pub fn decode_request<T: Declared + Request>(key: i16, version: i16, body: Bytes
     if key != T::KEY {
         return Err(CodecError::UnknownKey(key));
     }
-    let version = if T::OWN_CODEC.is_some() { version } else { known_version(T::API, version, T::VERSIONS.max) };
     let mut body = guard::decodable_request(key, version, body)?;
     let decoded = match T::OWN_CODEC {
-        Some(own) if version >= own.since => (own.take)(&mut body, version),
-        _ => T::decode(&mut body, version),
+        Some(own) => (own.take)(&mut body, version),
+        None => T::decode(&mut body, version),
     };
-    match decoded {
-        // Only the versions that extend a message of the protocol crate are this strict.
-        Ok(_) if version > T::VERSIONS.max && !body.is_empty() => {
-            Err(decode_error(key, version, anyhow::anyhow!("{} bytes are left over after the request", body.len())))
-        }
-        Ok(request) => Ok(request),
-        Err(error) => Err(decode_error(key, version, error)),
-    }
+    decoded.map_err(|error| decode_error(key, version, error))
 }
 
 /// Takes the response header off `frame`, which then holds the body. Returns the correlation id.
@@ -137,19 +129,16 @@ pub fn decode_response<T: Request>(version: i16, body: Bytes) -> Result<T::Respo
 /// Encodes a whole response frame in any served version. Large records stay pieces of their own and are not copied.
 pub fn encode_reply<R: Declared>(correlation_id: i32, version: i16, body: &R) -> Result<VecDeque<Bytes>, CodecError> {
     match R::OWN_CODEC {
-        Some(own) if version >= own.since => {
+        Some(own) => {
             let mut out = Output::for_response(correlation_id);
             (own.put)(body, &mut out, version);
             with_length(out.into_pieces(), R::API.key, version)
         }
-        _ => {
-            let version = known_version(R::API, version, R::VERSIONS.max);
-            Ok(VecDeque::from([encode_response(correlation_id, R::API.key, version, body)?]))
-        }
+        None => Ok(VecDeque::from([encode_response(correlation_id, R::API.key, version, body)?])),
     }
 }
 
-/// Encodes a whole response frame, including its 4-byte length, in a version that `R` itself knows.
+/// Encodes a whole response frame, including its 4-byte length.
 pub fn encode_response<R: Encodable>(
     correlation_id: i32,
     key: i16,
@@ -189,16 +178,7 @@ pub fn encode_request<T: Request>(
 /// Returns 1 if tagged fields follow the correlation id, else 0. It is always 0 for ApiVersions, because the client
 /// does not know the server's versions before it has read that answer.
 fn response_header_version(key: i16, version: i16) -> Result<i16, CodecError> {
-    match ApiKey::try_from(key) {
-        Ok(api) => Ok(api.response_header_version(version)),
-        // The protocol crate lacks the keys of streams groups.
-        Err(()) => apis::get(key).map(|api| i16::from(api.is_flexible(version))).ok_or(CodecError::UnknownKey(key)),
-    }
-}
-
-/// Returns the version to use with the protocol crate. A served version beyond its `newest` has the fields of that one.
-fn known_version(api: &Api, version: i16, newest: i16) -> i16 {
-    if api.serves(version) { version.min(newest) } else { version }
+    ApiKey::try_from(key).map(|api| api.response_header_version(version)).map_err(|()| CodecError::UnknownKey(key))
 }
 
 // The functions below take the results of a message's methods, so that they are not compiled again for each message.
@@ -361,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_versions_that_the_protocol_crate_lacks_lose_their_tagged_fields() {
+    fn headers_of_flexible_versions_lose_their_tagged_fields() {
         let body = b"\x02\x02g\0\xff\xff\xff\xff\0\0\x01\0";
         for key in [8, 9] {
             let header = [0, key, 0, 10, 0, 0, 0, 1, 0xff, 0xff, 0];

@@ -8,7 +8,7 @@ pub fn name(code: i16) -> Option<String> {
     let variant = match (code, ErrorCode::try_from_code(code)) {
         (_, None) => return Some("NONE".to_string()),
         // Released versions show these codes as numbers, also in the labels of metrics.
-        (97 | 119 | 125..=127 | 130..=132, _) | (_, Some(ErrorCode::Unknown(_))) => return None,
+        (97 | 119 | 125..=127 | 130..=132 | 134..=136, _) | (_, Some(ErrorCode::Unknown(_))) => return None,
         (_, Some(known)) => known.to_string(),
     };
     let mut name = String::new();

@@ -33,5 +33,5 @@ pub fn add_to(partition: &mut EpochEndOffset, forks: impl Iterator<Item = ForkRo
 pub fn of(partition: &EpochEndOffset) -> Vec<ForkRow> {
     let bytes = partition.unknown_tagged_fields.get(&TAG).map_or(&[][..], |bytes| bytes);
     let row = |mut row: &[u8]| (LeaderEpoch(row.get_i32()), Some(Offset(row.get_i64())).filter(|at| at.0 >= 0));
-    bytes.chunks_exact(ROW_BYTES).map(row).collect()
+    bytes.as_chunks::<ROW_BYTES>().0.iter().map(|bytes| row(bytes)).collect()
 }

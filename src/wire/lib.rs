@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `apis` declares each served API: its key, its versions, and the `layout` that the guard walks. `structs` derives
-//! codec and layout for the messages and versions that `kafka-protocol` lacks, such as those in `share` and `streams`.
+//! codec and layout for the messages in `share` and `streams`. `kafka-protocol` has the codecs of all others.
 //!
 //! A string that is not UTF-8 is read as `lossy` describes.
 //!

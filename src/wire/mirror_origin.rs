@@ -64,7 +64,7 @@ impl MirrorOrigin {
         let copy = |mut row: &[u8]| {
             (TopicId(Uuid::from_u128(row.get_u128())), LeaderEpoch(row.get_i32()), Offset(row.get_i64()))
         };
-        let earlier = rest.get(13..).unwrap_or_default().chunks_exact(28).map(copy).collect();
+        let earlier = rest.get(13..).unwrap_or_default().as_chunks::<28>().0.iter().map(|row| copy(row)).collect();
         Some(MirrorOrigin {
             source_topic_id: TopicId(Uuid::from_bytes(*id)),
             mirrored_end,

@@ -1,10 +1,10 @@
-//! Declares the messages and versions that `kafka-protocol` lacks. One list of fields gives the encoder, the decoder
-//! and the guard's layout. All such versions are flexible (KIP-482), and none has a tagged field that we read.
+//! Declares messages with structs of our own. One list of fields gives the encoder, the decoder and the guard's layout.
+//! All their versions are flexible (KIP-482), and none has a tagged field that we read.
 
 use super::layout::Kind;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{BrokerId, GroupId, ProducerId, TopicName};
+use kafka_protocol::messages::{BrokerId, GroupId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::VecDeque;
 use uuid::Uuid;
@@ -16,22 +16,21 @@ const COPIED_BYTES_MAX: usize = 4096;
 ///
 /// `Name { a: i32, b(1+): i64 = -1 }` defines a struct of our own. A value behind `=` is the field's default.
 ///
-/// `impl Name { a, b(10+), c(11+): bool }` is for a struct of the protocol crate. A field with a type is one that the
-/// struct lacks: the decoder drops its value, and the encoder writes the type's default.
+/// `impl Name { a, b(10+) }` is for a struct of the protocol crate.
 macro_rules! structs {
-    ($(impl $name:ty { $($field:ident $(($($versions:tt)*))? $(: $lacked:ty)?),* $(,)? })+) => {$(
+    ($(impl $name:ty { $($field:ident $(($($versions:tt)*))?),* $(,)? })+) => {$(
         const _: () = {
             use $crate::layout::{Kind, field};
             use $crate::structs::*;
 
             impl Value for $name {
                 const KIND: Kind = Kind::Struct(&[$(
-                    field!($field, structs!(@kind $name, $field $(, $lacked)?) $(, $($versions)*)?)
+                    field!($field, kind_of(|it: &$name| &it.$field) $(, $($versions)*)?)
                 ),*]);
 
                 fn put(&self, out: &mut Output, version: i16) {
                     $(if structs!(@has version $(, $($versions)*)?) {
-                        Value::put(structs!(@place [&] self, $field $(, $lacked)?), out, version);
+                        Value::put(&self.$field, out, version);
                     })*
                     out.put_varint(0);
                 }
@@ -39,7 +38,7 @@ macro_rules! structs {
                 fn take(body: &mut bytes::Bytes, version: i16) -> anyhow::Result<Self> {
                     let mut value = Self::default();
                     $(if structs!(@has version $(, $($versions)*)?) {
-                        *structs!(@place [&mut] value, $field $(, $lacked)?) = Value::take(body, version)?;
+                        value.$field = Value::take(body, version)?;
                     })*
                     skip_tagged_fields(body)?;
                     Ok(value)
@@ -47,10 +46,6 @@ macro_rules! structs {
             }
         };
     )+};
-    (@kind $name:ty, $field:ident) => { kind_of(|it: &$name| &it.$field) };
-    (@kind $name:ty, $field:ident, $lacked:ty) => { <$lacked as Value>::KIND };
-    (@place [$($borrow:tt)*] $value:ident, $field:ident) => { $($borrow)* $value.$field };
-    (@place [$($borrow:tt)*] $value:ident, $field:ident, $lacked:ty) => { $($borrow)* <$lacked>::default() };
     (@has $version:ident) => { true };
     (@has $version:ident, $since:tt +) => { $version >= $since };
     (@has $version:ident, $since:tt - $until:tt) => { ($since..=$until).contains(&$version) };
@@ -157,7 +152,7 @@ macro_rules! newtypes {
 
 numbers!(i8: put_i8 try_get_i8, i16: put_i16 try_get_i16, u16: put_u16 try_get_u16);
 numbers!(i32: put_i32 try_get_i32, i64: put_i64 try_get_i64);
-newtypes!(BrokerId(i32), ProducerId(i64), GroupId(StrBytes), TopicName(StrBytes));
+newtypes!(BrokerId(i32), GroupId(StrBytes), TopicName(StrBytes));
 value!(bool, Kind::Fixed(1), |it, out| out.tail.put_u8(u8::from(*it)), |body| body.try_get_u8()? != 0);
 value!(Uuid, Kind::Fixed(16), |it, out| out.tail.put_u128(it.as_u128()), |body| Uuid::from_u128(body.try_get_u128()?));
 value!(StrBytes, Kind::Text, |it, out| out.put_with_length(it.as_bytes()), |body| take_text(body)?);

@@ -70,7 +70,8 @@ fn parse(output: &str) -> (Vec<Fields>, Vec<Fields>) {
             None => continue,
         };
         let words: Vec<&str> = line.split(' ').collect();
-        let pairs = words.chunks_exact(2).map(|pair| (pair[0].trim_end_matches(':').to_string(), pair[1].to_string()));
+        let pairs = words.as_chunks().0.iter();
+        let pairs = pairs.map(|[name, value]| (name.trim_end_matches(':').to_string(), value.to_string()));
         into.push(pairs.collect());
     }
     (batches, records)

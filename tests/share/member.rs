@@ -1,7 +1,7 @@
 //! A member of a share group that sends each request as it is told, right or wrong.
 //!
-//! The protocol crate knows only version 1 of ShareFetch and ShareAcknowledge. The fields of version 2 are put into its
-//! bytes here, so that the tests share no codec of these messages with the broker.
+//! The fields of version 2 of ShareFetch and ShareAcknowledge are put into the bytes of version 1 here, so that the
+//! tests share no codec of these messages with the broker.
 
 use super::queue::{Answer, Queue, check};
 use crate::security::fixture::{Connection, DEADLINE, text};

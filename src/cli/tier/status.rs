@@ -62,7 +62,7 @@ fn node_table(nodes: &[TierNode]) -> Table {
     for node in nodes {
         let mut row = vec![node.node.to_string()];
         row.extend(["put", "get", "list", "delete"].map(|operation| or_dash(node.requests.get(operation))));
-        row.extend([or_dash(Some(node.errors).filter(|_| !node.is_silent)), node.problem.clone()]);
+        row.extend([or_dash((!node.is_silent).then_some(node.errors)), node.problem.clone()]);
         table.row(row);
     }
     table

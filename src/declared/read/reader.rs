@@ -86,7 +86,7 @@ impl Reader {
     /// Returns the path of a key of a Kubernetes Secret. It is `None` without `--secrets`, or if it would lie elsewhere.
     pub(super) fn secret_path(&self, name: &str, key: &str) -> Option<PathBuf> {
         let is_plain = |part: &str| matches!(Vec::from_iter(Path::new(part).components())[..], [Component::Normal(_)]);
-        Some(self.secrets.as_ref()?.join(name).join(key)).filter(|_| is_plain(name) && is_plain(key))
+        (is_plain(name) && is_plain(key)).then_some(self.secrets.as_ref()?.join(name).join(key))
     }
 
     /// Returns the password in the Secret that Strimzi generates for a user, if `--secrets` has that.

@@ -198,7 +198,7 @@ impl Copier {
     }
 
     async fn follow_topics(&self, name: &str) {
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             let began = clock::now();
             match self.running_link(name).filter(|_| self.is_first_broker()) {
                 None => ["topics", "ACLs"].into_iter().for_each(|kind| self.note(name, kind, Vec::new())),

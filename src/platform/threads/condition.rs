@@ -7,6 +7,7 @@ use std::time::Duration;
 /// A condition on the state behind a lock, which a worker or a job makes true.
 #[derive(Default)]
 pub struct Condition {
+    #[allow(clippy::disallowed_types, reason = "only this module may use it")]
     real: Condvar,
     #[cfg(feature = "simulation")]
     simulated: tokio::sync::Notify,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Keys and signatures are aws-lc-rs's. The cipher suites are ring's, because aws-lc-rs uses vector AES instructions only
 /// on processors with AVX-512.
 fn provider() -> Arc<CryptoProvider> {
-    let cipher_suites = ring::default_provider().cipher_suites;
+    let cipher_suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
     let mut provider = CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() };
     provider.cipher_suites.sort_by_key(|suite| !suite_name(suite).contains("AES_128"));
     Arc::new(provider)

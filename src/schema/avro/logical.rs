@@ -57,7 +57,7 @@ pub(super) fn time_number(logical: Logical, text: &str) -> Result<i64, Flaw> {
     // The parser drops the digits behind the ninth, and turns a leap second into the nanosecond before it.
     let fraction = full.split_once('.').map_or("", |(_, fraction)| fraction).bytes().take_while(u8::is_ascii_digit);
     let is_whole = fraction.skip(9).all(|digit| digit == b'0') && full.get(17..19) != Some("60");
-    let exact = Some(nanos / nanos_per_unit).filter(|_| is_whole && nanos % nanos_per_unit == 0);
+    let exact = (is_whole && nanos % nanos_per_unit == 0).then_some(nanos / nanos_per_unit);
     exact.and_then(|units| i64::try_from(units).ok()).ok_or_else(|| Flaw::new("the type cannot hold this time exactly"))
 }
 

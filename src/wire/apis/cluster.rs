@@ -2,8 +2,6 @@
 
 use super::declare::apis;
 use crate::layout::{Kind, layout};
-use crate::structs::structs;
-use kafka_protocol::messages::describe_log_dirs_response::*;
 use kafka_protocol::messages::*;
 
 const QUORUM_REPLICA: Kind = layout!({
@@ -35,7 +33,17 @@ apis! {
 
     DESCRIBE_LOG_DIRS = 35, versions 1-5, flexible 2+, for Clients;
     DescribeLogDirsRequest { topics: [{ topic: string, partitions: [i32] }] }
-    DescribeLogDirsResponse extended
+    DescribeLogDirsResponse {
+        throttle_time_ms: i32, error_code(3+): i16,
+        results: [{
+            error_code: i16, log_dir: string,
+            topics: [{
+                name: string,
+                partitions: [{ partition_index: i32, partition_size: i64, offset_lag: i64, is_future_key: bool }],
+            }],
+            total_bytes(4+): i64, usable_bytes(4+): i64, is_cordoned(5+): bool,
+        }],
+    }
     errors error_code, results.error_code;
 
     DESCRIBE_QUORUM = 55, versions 0-2, flexible 0+, for Clients;
@@ -84,8 +92,12 @@ apis! {
     UnregisterBrokerResponse { throttle_time_ms: i32, error_code: i16, error_message: string }
     errors error_code;
 
+    /// A response always means that the change is committed, whatever `ack_when_committed` asks for.
     ADD_RAFT_VOTER = 80, versions 0-1, flexible 0+, for Clients;
-    AddRaftVoterRequest extended
+    AddRaftVoterRequest {
+        cluster_id: string, timeout_ms: i32, voter_id: i32, voter_directory_id: uuid,
+        listeners: [{ name: string, host: string, port: u16 }], ack_when_committed(1+): bool,
+    }
     AddRaftVoterResponse { throttle_time_ms: i32, error_code: i16, error_message: string }
     errors error_code;
 
@@ -93,18 +105,4 @@ apis! {
     RemoveRaftVoterRequest { cluster_id: string, voter_id: i32, voter_directory_id: uuid }
     RemoveRaftVoterResponse { throttle_time_ms: i32, error_code: i16, error_message: string }
     errors error_code;
-}
-
-structs! {
-    impl DescribeLogDirsResponse { throttle_time_ms, error_code(3+), results }
-    // No log directory is ever cordoned here (KIP-1066).
-    impl DescribeLogDirsResult { error_code, log_dir, topics, total_bytes(4+), usable_bytes(4+), is_cordoned(5+): bool }
-    impl DescribeLogDirsTopic { name, partitions }
-    impl DescribeLogDirsPartition { partition_index, partition_size, offset_lag, is_future_key }
-
-    // A response here always means that the change is committed.
-    impl AddRaftVoterRequest {
-        cluster_id, timeout_ms, voter_id, voter_directory_id, listeners, ack_when_committed(1+): bool,
-    }
-    impl add_raft_voter_request::Listener { name, host, port }
 }

@@ -46,14 +46,12 @@ pub enum Listeners {
 /// The request or the response of a served API.
 pub trait Declared: Message + Encodable + Decodable + Default + Debug {
     const API: &'static Api;
-    /// `None` if the protocol crate knows all fields of all served versions.
+    /// `None` if the protocol crate encodes and decodes the message.
     const OWN_CODEC: Option<OwnCodec<Self>> = None;
 }
 
 /// The encoder and the decoder that `structs!` has derived for a message.
 pub struct OwnCodec<M> {
-    /// The first version that they are used for.
-    pub(crate) since: i16,
     pub(crate) put: fn(&M, &mut Output, i16),
     pub(crate) take: fn(&mut Bytes, i16) -> Result<M>,
 }
@@ -123,15 +121,13 @@ macro_rules! apis {
         };
     };
 
-    (@layout $message:ident $own_or_extended:ident) => { <$message as $crate::structs::Value>::KIND };
+    (@layout $message:ident own) => { <$message as $crate::structs::Value>::KIND };
     (@layout $message:ident $layout:tt) => { $crate::layout::layout!($layout) };
 
-    (@codec own) => { apis!(@codec since 0); };
-    (@codec extended) => { apis!(@codec since <Self as kafka_protocol::protocol::Message>::VERSIONS.max + 1); };
     (@codec { $($layout:tt)* }) => {};
-    (@codec since $since:expr) => {
+    (@codec own) => {
         const OWN_CODEC: Option<OwnCodec<Self>> =
-            Some(OwnCodec { since: $since, put: $crate::structs::Value::put, take: $crate::structs::Value::take });
+            Some(OwnCodec { put: $crate::structs::Value::put, take: $crate::structs::Value::take });
     };
 
     // Every field of a path but the last is an array.

@@ -3,7 +3,9 @@
 use super::declare::apis;
 use crate::streams::describe::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use crate::streams::heartbeat::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
-use crate::streams::topology_description::*;
+use crate::streams::topology_description::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 use kafka_protocol::messages::*;
 
 apis! {

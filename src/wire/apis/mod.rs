@@ -7,12 +7,10 @@
 //! errors error_code;
 //! ```
 //!
-//! `errors` lists the paths of the response's error codes, for metrics. Each message has one of three forms:
+//! `errors` lists the paths of the response's error codes, for metrics. Each message has one of two forms:
 //!
-//! - A layout in the notation of `layout!`. `kafka-protocol` encodes and decodes the message. A version that the crate
-//!   lacks must have the fields of the newest one that it knows.
-//! - `extended`: a newer version has other fields. `structs!` lists the fields of the crate's structs.
-//! - `own`: the crate lacks the message, or handlers need fields that its structs lack. `structs!` defines the structs.
+//! - A layout in the notation of `layout!`. `kafka-protocol` encodes and decodes the message.
+//! - `own`: `structs!` defines the structs and their codec.
 
 mod access;
 mod cluster;

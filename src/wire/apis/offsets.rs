@@ -1,14 +1,21 @@
 //! The APIs for the committed offsets of groups.
 
 use super::declare::apis;
-use crate::structs::structs;
-use kafka_protocol::messages::offset_commit_request::*;
-use kafka_protocol::messages::offset_fetch_request::*;
 use kafka_protocol::messages::*;
 
 apis! {
     OFFSET_COMMIT = 8, versions 2-10, flexible 8+, for Clients;
-    OffsetCommitRequest extended
+    OffsetCommitRequest {
+        group_id: string, generation_id_or_member_epoch: i32, member_id: string, group_instance_id(7+): string,
+        retention_time_ms(0-4): i64,
+        topics: [{
+            name(0-9): string, topic_id(10+): uuid,
+            partitions: [{
+                partition_index: i32, committed_offset: i64, committed_leader_epoch(6+): i32,
+                committed_metadata: string,
+            }],
+        }],
+    }
     OffsetCommitResponse {
         throttle_time_ms(3+): i32,
         topics: [{ name(0-9): string, topic_id(10+): uuid, partitions: [{ partition_index: i32, error_code: i16 }] }],
@@ -16,7 +23,15 @@ apis! {
     errors topics.partitions.error_code;
 
     OFFSET_FETCH = 9, versions 1-10, flexible 6+, for Clients;
-    OffsetFetchRequest extended
+    OffsetFetchRequest {
+        group_id(0-7): string,
+        topics(0-7): [{ name: string, partition_indexes: [i32] }],
+        groups(8+): [{
+            group_id: string, member_id(9+): string, member_epoch(9+): i32,
+            topics: [{ name(0-9): string, topic_id(10+): uuid, partition_indexes: [i32] }],
+        }],
+        require_stable(7+): bool,
+    }
     OffsetFetchResponse {
         throttle_time_ms(3+): i32,
         topics(0-7): [{
@@ -43,8 +58,8 @@ apis! {
 
     TXN_OFFSET_COMMIT = 28, versions 0-5, flexible 3+, for Clients;
     TxnOffsetCommitRequest {
-        transactional_id: string, group_id: string, producer_id: i64, producer_epoch: i16, generation_id(3+): i32,
-        member_id(3+): string, group_instance_id(3+): string,
+        transactional_id: string, group_id: string, producer_id: i64, producer_epoch: i16,
+        generation_id_or_member_epoch(3+): i32, member_id(3+): string, group_instance_id(3+): string,
         topics: [{
             name: string,
             partitions: [{
@@ -66,19 +81,4 @@ apis! {
         topics: [{ name: string, partitions: [{ partition_index: i32, error_code: i16 }] }],
     }
     errors error_code, topics.partitions.error_code;
-}
-
-structs! {
-    impl OffsetCommitRequest {
-        group_id, generation_id_or_member_epoch, member_id, group_instance_id(7+), retention_time_ms(0-4), topics,
-    }
-    impl OffsetCommitRequestTopic { name(0-9), topic_id(10+), partitions }
-    impl OffsetCommitRequestPartition {
-        partition_index, committed_offset, committed_leader_epoch(6+), committed_metadata,
-    }
-
-    impl OffsetFetchRequest { group_id(0-7), topics(0-7), groups(8+), require_stable(7+) }
-    impl OffsetFetchRequestTopic { name, partition_indexes }
-    impl OffsetFetchRequestGroup { group_id, member_id(9+), member_epoch(9+), topics }
-    impl OffsetFetchRequestTopics { name(0-9), topic_id(10+), partition_indexes }
 }

@@ -1,4 +1,4 @@
-//! Tests the table, and the versions that `extended` messages add. `guard/tests.rs` tries all with random bodies.
+//! Tests the table, and the newest versions of some messages from their bytes. `guard/tests.rs` tries all with random bodies.
 
 use super::*;
 use crate::codec::{self, CodecError};
@@ -62,7 +62,6 @@ fn a_commit_by_topic_id_is_read() {
     assert_eq!(partition.committed_leader_epoch, 1);
     assert_eq!(partition.committed_metadata.as_deref(), Some("x"));
     assert!(is_cut_off(decode::<OffsetCommitRequest>(10, &body[..body.len() - 1])));
-    assert!(decode::<OffsetCommitRequest>(10, &[&body[..], &[0]].concat()).is_err(), "a byte is left over");
 }
 
 #[test]
@@ -79,7 +78,7 @@ fn a_fetch_of_some_and_of_all_topics_is_read() {
 }
 
 #[test]
-fn the_elements_of_an_added_version_are_bounded_over_all_arrays() {
+fn the_elements_of_a_request_are_bounded_over_all_arrays() {
     assert!(is_cut_off(decode::<OffsetFetchRequest>(10, b"\xff\xff\xff\xff\x0f\x00\x00")));
     let fetch = |partitions: usize| {
         let length = partitions + 1;
@@ -108,7 +107,8 @@ fn a_voter_to_add_is_read_in_both_versions() {
     assert_eq!(decode::<AddRaftVoterRequest>(0, &body).unwrap(), request);
     for acknowledged in [0, 1] {
         let v1 = [&body[..body.len() - 1], &[acknowledged, 0]].concat();
-        assert_eq!(decode::<AddRaftVoterRequest>(1, &v1).unwrap(), request);
+        let expected = request.clone().with_ack_when_committed(acknowledged == 1);
+        assert_eq!(decode::<AddRaftVoterRequest>(1, &v1).unwrap(), expected);
         assert!(is_cut_off(decode::<AddRaftVoterRequest>(1, &v1[..v1.len() - 1])));
     }
 }

@@ -2,8 +2,6 @@
 
 use super::declare::apis;
 use crate::layout::{Kind, layout};
-use crate::structs::structs;
-use kafka_protocol::messages::write_txn_markers_request::*;
 use kafka_protocol::messages::*;
 
 const TOPIC_RESULT: Kind = layout!({ name: string, partitions: [{ partition_index: i32, error_code: i16 }] });
@@ -38,8 +36,16 @@ apis! {
     errors error_code;
 
     /// Only admin clients send version 2. Coordinators send version 1, with the same fact in a tag (`markers`).
+    ///
+    /// Kafka needs `transaction_version` to keep a late marker out of the next transaction (KIP-1228). Here a client's
+    /// marker ends only a transaction that hangs, which is a stricter rule.
     WRITE_TXN_MARKERS = 27, versions 1-2, flexible 1+, for Both;
-    WriteTxnMarkersRequest extended
+    WriteTxnMarkersRequest {
+        markers: [{
+            producer_id: i64, producer_epoch: i16, transaction_result: bool,
+            topics: [{ name: string, partition_indexes: [i32] }], coordinator_epoch: i32, transaction_version(2+): i8,
+        }],
+    }
     WriteTxnMarkersResponse { markers: [{ producer_id: i64, topics: [TOPIC_RESULT] }] }
     errors markers.topics.partitions.error_code;
 
@@ -82,14 +88,4 @@ apis! {
         transaction_states: [{ transactional_id: string, producer_id: i64, transaction_state: string }],
     }
     errors error_code;
-}
-
-structs! {
-    impl WriteTxnMarkersRequest { markers }
-    // Kafka needs `transaction_version` to keep a late marker out of the next transaction (KIP-1228). A client's marker
-    // ends only a transaction that hangs, which is a stricter rule.
-    impl WritableTxnMarker {
-        producer_id, producer_epoch, transaction_result, topics, coordinator_epoch, transaction_version(2+): i8,
-    }
-    impl WritableTxnMarkerTopic { name, partition_indexes }
 }

@@ -158,20 +158,17 @@ fn encoded<M: Declared>(message: &M, version: i16) -> Option<Bytes> {
 
 fn decoded<M: Declared>(body: &mut Bytes, version: i16) -> anyhow::Result<M> {
     match M::OWN_CODEC {
-        Some(own) if version >= own.since => (own.take)(body, version),
-        _ => M::decode(body, version.min(M::VERSIONS.max)),
+        Some(own) => (own.take)(body, version),
+        None => M::decode(body, version),
     }
 }
 
 fn key_and_header_agree<T: Declared + Request<Response: Declared>>(version: i16, _: u64) {
     let api = T::API;
     assert_eq!((api.key, api.min), (T::KEY, T::VERSIONS.min), "{}", api.name);
-    // A newer version needs a codec of our own, unless it has the fields of the one before, as ListOffsets 11 does.
-    let has_codec = T::OWN_CODEC.is_some() || T::Response::OWN_CODEC.is_some();
-    let newest = T::VERSIONS.max + i16::from(api.key == apis::LIST_OFFSETS);
-    assert!(api.max == newest || (has_codec && api.max > newest), "{}", api.name);
+    assert!(api.max <= T::VERSIONS.max, "{}", api.name);
     assert_eq!(api.is_flexible(version), T::header_version(version) == 2, "{} v{version}", api.name);
-    assert!(T::OWN_CODEC.is_none_or(|own| api.is_flexible(own.since)), "{}", api.name);
+    assert!(T::OWN_CODEC.is_none() || api.is_flexible(api.min), "{}", api.name);
 }
 
 /// Checks that the decoder reads a body from the layout to its last byte, and that the encoded result passes the walk.

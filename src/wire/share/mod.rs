@@ -1,7 +1,5 @@
-//! ShareFetch and ShareAcknowledge in versions 1 and 2. `kafka-protocol` knows only version 1.
-//!
-//! Version 2 adds fields only at the top of the messages, so all nested rows are the crate's own. `offsets` has
-//! DescribeShareGroupOffsets, of which the crate lacks a version too.
+//! ShareFetch and ShareAcknowledge. Their codec is our own, so that a response passes its records on without a copy.
+//! All nested rows are the protocol crate's. `offsets` has DescribeShareGroupOffsets.
 
 mod messages;
 pub mod offsets;

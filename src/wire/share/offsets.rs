@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets in versions 0 and 1. `kafka-protocol` lacks version 1, which adds the lag (KIP-1226).
+//! DescribeShareGroupOffsets. Version 1 adds the lag (KIP-1226).
 
 use crate::structs::structs;
 use kafka_protocol::messages::describe_share_group_offsets_request::{

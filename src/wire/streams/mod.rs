@@ -1,4 +1,4 @@
-//! The messages of streams groups (KIP-1071), which the protocol crate lacks. A file for each API lists the fields in
+//! The messages of streams groups (KIP-1071). A file for each API lists the fields in
 //! wire order, and `common` has shared structs.
 
 pub mod common;

@@ -99,7 +99,7 @@ fn lists_of_groups_and_offsets_are_filtered() {
     assert_eq!(stage.alice.call(5, &ListGroupsRequest::default()).groups.len(), 2);
 }
 
-/// Returns the errors of OffsetCommit 10 and OffsetFetch 10 for partition 0. The codec cannot write these versions.
+/// Returns the errors of OffsetCommit 10 and OffsetFetch 10 for partition 0.
 fn by_id(connection: &mut Connection, topic: Uuid) -> [Vec<i16>; 2] {
     let header = |key: u8| [0, key, 0, 10, 0, 0, 0, 0, 0, 0, 0];
     let (group, no_epoch) = (&b"\x07orders"[..], &[0xff; 4][..]);

@@ -5,6 +5,7 @@ use super::stage::{CLUSTER, Right, grant};
 use crate::security::fixture::{self, Connection, batch, text};
 use highwater::metadata::access::acl::Operation::{self, *};
 use highwater::metadata::access::acl::ResourceType;
+use highwater::wire::apis;
 use highwater::wire::share::ShareAcknowledgeRequest;
 use highwater::wire::streams::describe::StreamsGroupDescribeRequest;
 use highwater::wire::streams::heartbeat::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
@@ -30,7 +31,8 @@ where
     R::Response: std::fmt::Debug,
 {
     let call: Call = Box::new(move |connection, version| format!("{:?}", connection.call(version, &build(version))));
-    Row { key: R::KEY, versions: R::VERSIONS.min..=R::VERSIONS.max, rights: rights.to_vec(), call }
+    let api = apis::get(R::KEY).expect("the API is served");
+    Row { key: R::KEY, versions: api.min..=api.max, rights: rights.to_vec(), call }
 }
 
 fn row<R: Request + Clone + 'static>(rights: &[Right], request: R) -> Row
@@ -147,8 +149,8 @@ fn groups() -> Vec<Row> {
     });
     vec![
         by_version(&[group(Describe)], |version| find_coordinator(version, 0)),
-        row(&[group(Read), topic(Read)], offset_commit(NAME, &[NAME])),
-        by_version(&[group(Describe), topic(Describe)], offset_fetch),
+        row(&[group(Read), topic(Read)], offset_commit(NAME, &[NAME])).only(2..=9),
+        by_version(&[group(Describe), topic(Describe)], offset_fetch).only(1..=9),
         row(
             &[group(Delete), topic(Read)],
             message!(OffsetDeleteRequest { group_id: text(NAME), topics: vec![offsets] }),
@@ -255,7 +257,7 @@ fn operations() -> Vec<Row> {
     let elected = message!(elect_leaders_request::TopicPartitions { topic: text(NAME), partitions: vec![0] });
     vec![
         // Older versions have no field for the error, and get an empty list.
-        row(&[cluster(Describe)], DescribeLogDirsRequest::default()).only(3..=4),
+        row(&[cluster(Describe)], DescribeLogDirsRequest::default()).only(3..=5),
         row(&[cluster(Describe)], DescribeQuorumRequest::default()),
         row(&[cluster(Describe)], ListPartitionReassignmentsRequest::default()),
         row(&[cluster(Alter)], AlterPartitionReassignmentsRequest::default()),

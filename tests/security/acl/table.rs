@@ -61,8 +61,8 @@ fn needs_no_row(key: i16, version: i16) -> bool {
     matches!((key, version), (PRODUCE, 0..=2) | (CREATE_DELEGATION_TOKEN, 1..=2))
 // `groups` sends those about offsets, and the next test the others.
 || matches!((key, version), (OFFSET_COMMIT | OFFSET_FETCH, 10) | (WRITE_TXN_MARKERS, _))
-|| matches!((key, version), (DESCRIBE_LOG_DIRS, 1 | 2 | 5) | (ADD_RAFT_VOTER, 1) | (ADD_PARTITIONS_TO_TXN, 4 | 5))
-|| matches!((key, version), (LIST_OFFSETS, 11) | (GET_TELEMETRY_SUBSCRIPTIONS, 0))
+|| matches!((key, version), (DESCRIBE_LOG_DIRS, 1 | 2) | (ADD_PARTITIONS_TO_TXN, 4 | 5))
+|| matches!((key, version), (GET_TELEMETRY_SUBSCRIPTIONS, 0))
 }
 
 #[test]
@@ -77,15 +77,6 @@ fn versions_outside_the_table_are_denied_too() {
     }
     // This one needs no ACL, and has no row because each response has another id.
     assert_eq!(alice.call(0, &GetTelemetrySubscriptionsRequest::default()).error_code, 0);
-    // The codec cannot write these three. Their refusals have the shape of the version before.
-    let header = |key: u8, version: u8| [0, key, 0, version, 0, 0, 0, 0, 0, 0, 0];
-    alice.send_frame(&[&header(35, 5)[..], &[0, 0]].concat());
-    assert_eq!(errors(&alice.receive::<DescribeLogDirsRequest>(4)), [CLUSTER_DENIED]);
-    alice.send_frame(&[&header(80, 1)[..], &[0; 25], &[1, 1, 0]].concat());
-    assert_eq!(errors(&alice.receive::<AddRaftVoterRequest>(0)), [CLUSTER_DENIED]);
-    // Partition 0 of the topic `t`, with zeros in all other fields.
-    alice.send_frame(&[&header(2, 11)[..], &[0; 5], &[2, 2, b't', 2], &[0; 23]].concat());
-    assert_eq!(errors(&alice.receive::<ListOffsetsRequest>(10)), [TOPIC_DENIED]);
 
     // A row cannot say that either of two rights is enough. The topic does not exist.
     for (operation, code) in [(AlterConfigs, CLUSTER_DENIED), (Alter, 3), (ClusterAction, 3)] {

@@ -33,7 +33,7 @@ fn only_current_tokens_of_the_issuer_for_this_cluster_pass() {
     attempt(&with("aud", json!(["other", AUDIENCE]))).unwrap();
     attempt(&with("groups", json!("g".repeat(10_000)))).unwrap();
     attempt(&with("exp", json!(u64::MAX))).unwrap();
-    let public_key = EncodingKey::from_secret(nodes.issuer.jwks().as_bytes());
+    let public_key = EncodingKey::from_secret(nodes.issuer.jwks().as_bytes()).unwrap();
     for (token, reason) in [
         (unsigned_token(&claims("carol")), "not a signed"),
         (jsonwebtoken::encode(&Header::default(), &claims("carol"), &public_key).unwrap(), "algorithm"),

@@ -66,6 +66,6 @@ impl Versions {
 /// Draws one of the wanted versions that the broker serves. Most clients send the newest, so it is the most likely.
 fn draw<T: Request>(chance: &mut Random, wanted: RangeInclusive<i16>) -> i16 {
     let served = apis::get(T::KEY).expect("the broker serves the API");
-    let (oldest, newest) = (served.min.max(*wanted.start()), served.max.min(T::VERSIONS.max).min(*wanted.end()));
+    let (oldest, newest) = (served.min.max(*wanted.start()), served.max.min(*wanted.end()));
     if chance.one_in(4) { newest } else { chance.between(oldest as u64, newest as u64 + 1) as i16 }
 }

@@ -5,6 +5,7 @@
 //! same functions: off_t has 64 bits on every machine that this is built for.
 
 #![allow(clippy::missing_safety_doc, reason = "each function is the C library's of that name, with its contract")]
+#![allow(invalid_runtime_symbol_definitions, reason = "`open` takes its variadic argument as a fixed one")]
 
 mod start;
 

@@ -129,7 +129,7 @@ pub fn delete(visitor: &mut Visitor) -> anyhow::Result<()> {
         .map(drop)
 }
 
-/// Joins with a topology that only reads the topic. `kafka-protocol` lacks this request.
+/// Joins with a topology that only reads the topic.
 pub fn streams(visitor: &mut Visitor) -> anyhow::Result<()> {
     const NONE: u8 = 0;
     const EMPTY: u8 = 1;

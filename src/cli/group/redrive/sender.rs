@@ -301,7 +301,7 @@ impl Sender {
             original => original,
         };
         let Some(mut record) = letter.record_to_send(original) else { return Ok(Choice::Missing) };
-        record.partition = Some(*partition).filter(|_| self.rules.to.is_none() && source.is_some());
+        record.partition = (self.rules.to.is_none() && source.is_some()).then_some(*partition);
         let (topic, bytes, bytes_max) =
             (target.metadata.topic.to_string(), record.batch_bytes()?, target.batch_bytes_max);
         Ok(if bytes > bytes_max {

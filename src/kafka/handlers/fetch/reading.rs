@@ -132,7 +132,7 @@ impl<'a> Reading<'a> {
             // The node is stopping, so its clients must find the next leader.
             let (loaded, _held) = result.map_err(|_| failure(id, &PartitionError::NotHosted))?;
             // The name of a deleted topic may lead to a new one by now.
-            let loaded = Some(loaded).filter(|_| partition.id == id);
+            let loaded = (partition.id == id).then_some(loaded);
             self.fetch(&partition, token, entry, &self.request(entry, limit), loaded)
         });
     }

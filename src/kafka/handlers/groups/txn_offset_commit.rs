@@ -33,7 +33,7 @@ pub(crate) async fn handle(
         group: request.group_id.to_string(),
         member: request.member_id.to_string(),
         instance: request.group_instance_id.as_ref().map(ToString::to_string),
-        generation: request.generation_id,
+        generation: request.generation_id_or_member_epoch,
         knows_epochs: true,
         offsets: Vec::new(),
     };

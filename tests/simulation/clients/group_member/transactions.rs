@@ -83,7 +83,7 @@ impl Transactions {
             .with_group_id(text(coordinator.group).into())
             .with_member_id(member.id.clone())
             .with_group_instance_id(member.instance.clone())
-            .with_generation_id(member.epoch)
+            .with_generation_id_or_member_epoch(member.epoch)
             .with_topics(topics.collect());
         let codes = |response: &TxnOffsetCommitResponse| {
             Vec::from_iter(response.topics.iter().flat_map(|topic| &topic.partitions).map(|row| row.error_code))

@@ -86,7 +86,7 @@ impl Writer {
         // The keys move on, so that no later record hides a missed tombstone.
         let key = number / 4 + chance.between(0, KEYS);
         match self.ledger.is_compacted() {
-            true => (Some(key.to_string().into_bytes()), Some(value).filter(|_| !chance.one_in(3))),
+            true => (Some(key.to_string().into_bytes()), (!chance.one_in(3)).then_some(value)),
             false => (None, Some(value)),
         }
     }

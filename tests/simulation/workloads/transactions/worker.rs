@@ -84,7 +84,7 @@ async fn produce(
         match transaction.play().await {
             Ok(Ending::Commit | Ending::LateCommit) => {
                 progress.made();
-                known_position = Some(transaction.next_position).filter(|_| !client.chance().one_in(3));
+                known_position = (!client.chance().one_in(3)).then_some(transaction.next_position);
             }
             Ok(Ending::Abort | Ending::AbortAtOnce | Ending::AbortWithStragglers) => {}
             Ok(Ending::Death) => {
