@@ -56,10 +56,8 @@ pub fn environment(shim: &Path, journal: &Path, root: &Path) -> [(&'static str, 
 
 /// Returns the shim beside the running program. `cargo build -p powercut-shim` with the same profile puts it there.
 pub fn shim() -> io::Result<PathBuf> {
-    let program = std::env::current_exe()?;
-    let folders = program.ancestors().skip(1).take(2);
-    let found = folders.map(|folder| folder.join(SHIM_FILE)).find(|path| path.exists());
-    found.ok_or_else(|| {
+    let beside = std::env::current_exe()?.with_file_name(SHIM_FILE);
+    beside.exists().then_some(beside).ok_or_else(|| {
         let message = format!("{SHIM_FILE} is not beside this program; build it: cargo build -p powercut-shim");
         io::Error::new(io::ErrorKind::NotFound, message)
     })
@@ -70,7 +68,8 @@ pub fn shim() -> io::Result<PathBuf> {
 pub fn build_shim() -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let profile = program.ancestors().nth(2).filter(|folder| folder.file_name().is_some());
+    // The depth of a test below the folder of its profile differs between versions of cargo.
+    let profile = program.ancestors().find(|folder| folder.join(".cargo-lock").exists());
     let profile = profile.ok_or_else(|| io::Error::other("the running test is not in a target folder"))?;
     let mut build = std::process::Command::new(cargo);
     build.args(["build", "--quiet", "--package", "powercut-shim"]).current_dir(env!("CARGO_MANIFEST_DIR"));
@@ -81,7 +80,7 @@ pub fn build_shim() -> io::Result<PathBuf> {
         build.arg("--release");
     }
     match build.status()?.success() {
-        true => shim(),
+        true => Ok(profile.join(SHIM_FILE)),
         false => Err(io::Error::other("cannot build the shim")),
     }
 }
