@@ -64,13 +64,13 @@ def test_parallel_workers_get_their_own_clusters_and_failures_show_the_logs(pyte
     assert all(" INFO " in result.outlines[start + 1] for start in starts)
 
 
-def test_pytest_6_runs_unrelated_tests_and_the_fixture(pytester, monkeypatch):
+def test_pytest_7_runs_unrelated_tests_and_the_fixture(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", os.environ["OLD_PYTEST_PATH"])
     pytester.makepyfile("""
         import pytest
 
         def test_unrelated():
-            assert pytest.__version__.startswith("6.")
+            assert pytest.__version__.startswith("7.")
 
         def test_unrelated_fails():
             assert False

@@ -1,6 +1,6 @@
 """The fixture `highwater_cluster` and the marker `highwater`.
 
-pytest loads this module in every run of the environment, so it must not use newer APIs such as the stash of pytest 7.
+pytest loads this module in every run of the environment, so it must use no API that pytest 7 lacks.
 """
 
 from collections.abc import Generator, Iterator
