@@ -214,6 +214,13 @@ impl Plan {
         self.faults.iter().chain(&self.lasting).any(|fault| fault.kind == kind)
     }
 
+    /// Whether a fault may take acknowledged records from a node.
+    pub fn may_lose_data(&self) -> bool {
+        let has = |kinds: &[Kind]| kinds.iter().any(|kind| self.has_fault(*kind));
+        has(&[Kind::Wipe, Kind::FailingDisk, Kind::Flip])
+            || (self.shape.is_page_cache() && has(&[Kind::PowerCut, Kind::PowerCutInStart]))
+    }
+
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a plan has only tables, lists, texts and numbers")
     }

@@ -2,6 +2,7 @@
 //! that only looks like that, and checks the in-sync replicas.
 
 use crate::clients::client::Client;
+use crate::clients::configs::ResourceType;
 use crate::clients::producer::Producer;
 use crate::cluster::node::{Node, Port};
 use crate::faults::sickness::{delay_links, slow_disks, stutter};
@@ -58,7 +59,8 @@ pub fn configure(configs: &mut Configs) {
 pub async fn play(run: Rc<Run>) {
     let client = Client::new(&run.cluster, "slow-operator");
     for (topic, min_isr) in TOPICS {
-        let min_isr = min_isr.to_string();
+        // A fault may take a node's data at any moment, so each record needs two copies until the finale.
+        let min_isr = if run.plan.may_lose_data() { min_isr.max(2) } else { min_isr }.to_string();
         let configs =
             [("min.insync.replicas", &*min_isr), ("highwater.durability", "sync"), ("segment.bytes", "1048576")];
         client.create_topic(topic, PARTITIONS, &configs).await;
@@ -107,6 +109,11 @@ async fn finale(run: &Run) {
         machine::sleep(STEADY_TIME).await;
     }
     wait_until_whole(&witness, WHOLE_MAX).await;
+    let client = Client::new(&run.cluster, "slow-finale");
+    within(WHOLE_MAX, "the minimum ISR was not lowered", async || {
+        client.set_configs(None, (ResourceType::Topic, TOPICS[0].0), &[("min.insync.replicas", "1")]).await
+    })
+    .await;
 
     let condition = if chance.one_in(2) { *chance.choose(&SICK) } else { *chance.choose(&NOT_SICK) };
     let (round_trip, is_killed) = (Duration::from_millis(chance.between(30, 81)), chance.one_in(2));

@@ -2,7 +2,6 @@
 
 use super::placement::{Goal, Wish};
 use super::state::Operator;
-use crate::plan::fault::Kind;
 use crate::report;
 use crate::workloads::commands::sender::Outcome;
 use crate::workloads::commands::view::{is_moving, target};
@@ -29,7 +28,7 @@ impl Operator {
         let Some((topic, partition)) = self.choose_partition(is_moving) else { return self.move_partition().await };
         // A cancellation deletes the added replicas at once. It may leave records on one disk, which no fault may take.
         let keeps_two = |at: &Partition| at.isr.iter().filter(|broker| !at.adding.contains(broker)).count() >= 2;
-        if self.may_lose_data() && !self.view.topics[&topic].partitions.iter().all(keeps_two) {
+        if self.run.plan.may_lose_data() && !self.view.topics[&topic].partitions.iter().all(keeps_two) {
             return;
         }
         if self.sender.chance.one_in(2) {
@@ -95,12 +94,6 @@ impl Operator {
         let is_done = outcome.responses.iter().any(|response| response.results[0].refused.is_none());
         self.placement.note(Wish { topic: Some(topic), partition: Some(partition), goal }, is_done, outcome.open > 0);
         self.verify().await;
-    }
-
-    fn may_lose_data(&self) -> bool {
-        let has = |kinds: &[Kind]| kinds.iter().any(|kind| self.run.plan.has_fault(*kind));
-        has(&[Kind::Wipe, Kind::FailingDisk, Kind::Flip])
-            || (self.run.cluster.shape.is_page_cache() && has(&[Kind::PowerCut, Kind::PowerCutInStart]))
     }
 }
 
