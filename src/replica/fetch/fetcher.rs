@@ -397,10 +397,13 @@ impl Fetcher {
         let bytes = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
         let config = &self.node.config;
         positions.into_iter().for_each(|(id, position)| session.insert(id, position));
-        let partition = |position: &Position| encode(position, bytes(config.fetch_partition_bytes_max));
         let affordable = self.affordable_bytes();
         let left = affordable.saturating_sub(self.slow.response_bytes()).max(affordable / 8);
         let answer_bytes_max = self.answer_bytes_max.min(left);
+        // A slow broker makes few fetches, and producers do not wait for it. With small ones it would fall ever further behind.
+        let is_slow = self.node.slow_brokers.load().contains(&self.node.broker);
+        let partition_bytes_max = config.fetch_partition_bytes_max.max(if is_slow { answer_bytes_max } else { 0 });
+        let partition = |position: &Position| encode(position, bytes(partition_bytes_max));
         let lane = (self.lane > 0 && session.is_new()).then(|| (FETCH_LANE_TAG, Bytes::from(vec![self.lane])));
         session
             .next_request(|topic, _| FetchTopic::default().with_topic_id(topic.0), partition)

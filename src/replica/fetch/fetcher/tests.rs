@@ -24,6 +24,8 @@ struct Calls {
     /// Fetches that mentioned no partition.
     empty: AtomicUsize,
     refused: AtomicUsize,
+    /// The largest limit that a fetch has set for a partition.
+    partition_bytes_max: AtomicUsize,
 }
 
 /// Serves the leader of one partition. A parked fetch is answered at a mark or at the end of its wait, and a fetch of
@@ -50,6 +52,7 @@ async fn serve_one(mut stream: TcpStream, leader: Arc<Partition>, calls: Arc<Cal
             session = None;
         }
         for partition in request.topics.iter().flat_map(|t| &t.partitions) {
+            calls.partition_bytes_max.fetch_max(partition.partition_max_bytes as usize, Ordering::Relaxed);
             session = Some(ReadRequest {
                 offset: Offset(partition.fetch_offset),
                 max_bytes: 1 << 20,
@@ -167,6 +170,20 @@ async fn every_acked_record_is_on_every_disk() {
             assert!(follower.partition.status().durable_end >= Offset(number));
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_broker_lets_one_partition_fill_a_response() {
+    let mut pair = start(Durability::Sync).await;
+    pair.show_leader(0);
+    pair.show_followers(0, Durability::Sync);
+    let asked_after_a_record = async || {
+        answer(pair.leader.partition.append(&batch(&["a"]), -1).unwrap().wait).await.unwrap();
+        pair.calls.partition_bytes_max.load(Ordering::Relaxed)
+    };
+    assert_eq!(asked_after_a_record().await, 1 << 20);
+    pair.followers[1].0.node.slow_brokers.store(Arc::new(vec![BrokerId(3)]));
+    assert_eq!(asked_after_a_record().await, 10 << 20);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
