@@ -38,7 +38,7 @@ pub struct FollowerDelay {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lateness {
-    /// There are too few records, or no other follower to compare with.
+    /// There are too few records, or no sound follower to compare with.
     Unknown,
     Prompt,
     /// The follower copies old records, which may delay its other partitions.

@@ -60,6 +60,14 @@ impl AckTimer {
         Some(delay)
     }
 
+    /// Counts the wait for the timed append, if the follower has acknowledged only older ones since the last tick. One
+    /// that falls ever further behind would otherwise be timed too seldom to count as late.
+    pub(super) fn count_wait_so_far(&mut self, now: Instant) {
+        if let Some((_, began)) = self.running.filter(|_| self.has_advanced && self.delays == Delays::default()) {
+            self.delays = Delays::of(now.saturating_duration_since(began));
+        }
+    }
+
     /// Returns the usual delay, or the age of the timed append if that is greater.
     pub(super) fn current(&self, now: Instant) -> Option<Duration> {
         self.usual.max(self.running.map(|(_, began)| now.saturating_duration_since(began)))

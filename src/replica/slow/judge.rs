@@ -55,6 +55,7 @@ struct Window {
     end: Instant,
     delay: Duration,
     peers_delay: Duration,
+    has_slow_peers: bool,
 }
 
 impl Window {
@@ -117,7 +118,12 @@ impl FollowerHistory {
             // A long delay also stands for the windows before, in which no acknowledgement came.
             let covered = self.windows.front().map_or(delay, |last| delay.min(age(last.end)));
             for _ in 0..(covered.div_duration_f64(WINDOW).round() as u32).clamp(1, WINDOWS_OF_STALL_MAX) {
-                self.windows.push_front(Window { end: now, delay, peers_delay });
+                self.windows.push_front(Window {
+                    end: now,
+                    delay,
+                    peers_delay,
+                    has_slow_peers: timings.has_slow_peers,
+                });
             }
         }
         self.windows.retain(|window| age(window.end) < MEMORY);
@@ -161,9 +167,11 @@ impl FollowerHistory {
         let is_distance_known = late(delay_min, LATE_FACTOR)
             .last()
             .is_some_and(|oldest| self.distances.iter().any(|(began, _)| *began >= oldest.end));
+        let hides_behind_slow = self.windows.front().is_some_and(|it| it.has_slow_peers && it.delay >= delay_min);
         match count {
             _ if self.catching_up_at.is_some() => Lateness::CatchingUp,
             _ if self.windows.is_empty() => Lateness::Unknown,
+            ..OFTEN_LATE_WINDOWS_MIN if hides_behind_slow => Lateness::Unknown,
             ..OFTEN_LATE_WINDOWS_MIN => Lateness::Prompt,
             _ if !is_distance_known => Lateness::Unknown,
             _ if self.is_busy_and_distant() => Lateness::Distant,

@@ -117,3 +117,21 @@ fn followers_are_compared_in_the_isr_and_while_they_are_slow() {
         round(14)
     ));
 }
+
+#[test]
+fn a_slow_broker_that_falls_far_behind_is_timed_at_each_step() {
+    without_three(
+        2,
+        "produce 5
+        wait 2
+        fetch 2 15
+        timings -> 2: 2/2
+        wait 498
+        fetch 3 11
+        timings -> 3: 500/2
+        wait 500
+        timings
+        fetch 3 12
+        timings -> 3: 1000/2",
+    );
+}

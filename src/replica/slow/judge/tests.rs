@@ -14,6 +14,7 @@ struct Scene {
     round_trip: u64,
     bytes: u64,
     is_catching_up: bool,
+    has_slow_peers: bool,
 }
 
 fn delays(of_two: u64, of_three: u64) -> Scene {
@@ -24,10 +25,11 @@ fn delays(of_two: u64, of_three: u64) -> Scene {
 fn changes(scene: impl Fn(u32) -> Scene) -> Vec<(u32, Lateness)> {
     let (mut judge, start, ms) = (DelayJudge::default(), clock::now(), Duration::from_millis);
     let mut found = Vec::from_iter((0..60).map(|number| {
-        let (Scene { delays, round_trip, bytes, is_catching_up }, now) = (scene(number), start + number * WINDOW);
+        let (Scene { delays, round_trip, bytes, is_catching_up, has_slow_peers }, now) =
+            (scene(number), start + number * WINDOW);
         let timings = |own, peers| {
             let own = Delays::of(ms(own));
-            Timings { own, peers: own.with_value(ms(peers)), appended_bytes: bytes, is_catching_up }
+            Timings { own, peers: own.with_value(ms(peers)), appended_bytes: bytes, is_catching_up, has_slow_peers }
         };
         let both = delays.map(|(two, three)| [(BrokerId(2), timings(two, three)), (BrokerId(3), timings(three, two))]);
         judge.close_window(both.into_iter().flatten().collect(), WINDOW, now);
@@ -100,4 +102,25 @@ fn a_follower_that_catches_up_is_not_late() {
 #[test]
 fn a_leader_whose_followers_are_late_in_turn_blames_neither() {
     assert!(!is_ever_late(|at| if at % 12 < 3 { delays(200, 1) } else { delays(1, 200) }));
+}
+
+#[test]
+fn a_follower_is_not_prompt_just_because_it_is_no_later_than_a_slow_broker() {
+    let beside_slow = |delay| changes(|_| Scene { has_slow_peers: true, ..delays(200, delay) });
+    assert_eq!(beside_slow(150), [(0, Unknown)]);
+    assert_eq!(beside_slow(2), [(0, Prompt)]);
+}
+
+#[test]
+fn a_comparison_with_a_sound_follower_displaces_those_with_slow_ones() {
+    let beside = |peers, has_slow_peers| {
+        let own = Delays::of(Duration::from_millis(150));
+        Timings { own, peers: own.with_value(Duration::from_millis(peers)), has_slow_peers, ..Timings::default() }
+    };
+    let (sound, slow, untimed) = (beside(2, false), beside(200, true), Timings::default());
+    for (parts, expected) in [([sound, slow], sound), ([slow, sound], sound), ([slow, untimed], slow)] {
+        let mut sum = Timings::default();
+        parts.into_iter().for_each(|part| sum.add(part));
+        assert_eq!(sum, expected);
+    }
 }
