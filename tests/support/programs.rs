@@ -132,8 +132,8 @@ fn java_command(class: &str, classpath: &str) -> Command {
     let mut command = Command::new("java");
     // These options save memory and start-up time, at the cost of speed.
     command.args(["-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath]);
-    // Java would warn that the codecs load native code.
-    command.arg("--enable-native-access=ALL-UNNAMED");
+    // Java would warn that the codecs load native code, and that Kafka unmaps files with `Unsafe`.
+    command.args(["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]);
     command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", class]);
     command
 }
