@@ -53,11 +53,12 @@ pub(crate) fn decode_report(message: &proto::DelayReport) -> DelayReport {
 pub(crate) fn encode_verdicts(verdicts: &[SlowBroker]) -> Vec<proto::SlowBroker> {
     let encode = |slow: &SlowBroker| {
         let (delay_micros, peers_delay_micros) = match slow.cause {
-            SlowCause::Pauses => (None, 0),
+            SlowCause::Pauses | SlowCause::Disk => (None, 0),
             SlowCause::LateAcks { delay, peers_delay } => (Some(micros(delay)), micros(peers_delay)),
         };
         let (broker_id, broker_epoch) = (slow.broker.0, slow.epoch.0);
-        proto::SlowBroker { broker_id, broker_epoch, relapses: slow.relapses, delay_micros, peers_delay_micros }
+        let (relapses, has_slow_disk) = (slow.relapses, slow.cause == SlowCause::Disk);
+        proto::SlowBroker { broker_id, broker_epoch, relapses, delay_micros, peers_delay_micros, has_slow_disk }
     };
     verdicts.iter().map(encode).collect()
 }
@@ -66,10 +67,13 @@ pub(crate) fn decode_verdicts(messages: &[proto::SlowBroker]) -> Vec<SlowBroker>
     let decode = |slow: &proto::SlowBroker| SlowBroker {
         broker: BrokerId(slow.broker_id),
         epoch: BrokerEpoch(slow.broker_epoch),
-        cause: slow.delay_micros.map_or(SlowCause::Pauses, |delay| SlowCause::LateAcks {
-            delay: duration(delay),
-            peers_delay: duration(slow.peers_delay_micros),
-        }),
+        cause: match slow.delay_micros {
+            Some(delay) => {
+                SlowCause::LateAcks { delay: duration(delay), peers_delay: duration(slow.peers_delay_micros) }
+            }
+            None if slow.has_slow_disk => SlowCause::Disk,
+            None => SlowCause::Pauses,
+        },
         relapses: slow.relapses,
     };
     messages.iter().map(decode).collect()
@@ -102,12 +106,8 @@ mod tests {
             let report = DelayReport { is_exempt: flag, keeps_leading: !flag, pauses, followers: followers.clone() };
             assert_eq!(decode_report(&encode_report(&report)), report);
         }
-        let verdicts = [SlowCause::Pauses, SlowCause::LateAcks { delay, peers_delay }].map(|cause| SlowBroker {
-            broker,
-            epoch: BrokerEpoch(9),
-            cause,
-            relapses: 2,
-        });
+        let verdicts = [SlowCause::Pauses, SlowCause::Disk, SlowCause::LateAcks { delay, peers_delay }]
+            .map(|cause| SlowBroker { broker, epoch: BrokerEpoch(9), cause, relapses: 2 });
         assert_eq!(decode_verdicts(&encode_verdicts(&verdicts)), verdicts);
     }
 }

@@ -143,6 +143,12 @@ impl SlowBrokers {
         // While most brokers pause, their delays differ by chance.
         let are_delays_usable = !are_most(pausing(Pauses::Frequent));
         let mut signs = Vec::from_iter(delays.iter().filter(|_| are_delays_usable).filter_map(of_delays));
+        // Leaders cannot time a follower that has left for its lag, or whose peers are down.
+        let is_untimed = |broker| delays.get(broker).into_iter().flatten().all(|it| it.lateness == Lateness::Unknown);
+        let begins_verdict = is_minority(slow_disks.len(), self.reports.len());
+        for broker in slow_disks.iter().filter(|broker| self.reports.contains_key(broker) && is_untimed(*broker)) {
+            signs.push((*broker, Signs { cause: SlowCause::Disk, begins_verdict, witnesses: 0 }));
+        }
         let stands_out = is_minority(pausing(Pauses::Frequent), self.reports.len());
         for (broker, report) in reports().filter(|(_, it)| it.pauses > Pauses::Rare && !are_most(pausing(it.pauses))) {
             let begins_verdict = report.pauses == Pauses::Constant && stands_out;

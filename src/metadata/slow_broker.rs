@@ -66,7 +66,12 @@ pub struct SlowBroker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowCause {
     Pauses,
-    LateAcks { delay: Duration, peers_delay: Duration },
+    LateAcks {
+        delay: Duration,
+        peers_delay: Duration,
+    },
+    /// Its canary finds a slow disk, and no leader can time it.
+    Disk,
 }
 
 impl SlowCause {
@@ -74,6 +79,7 @@ impl SlowCause {
     pub fn words(self) -> String {
         match self {
             SlowCause::Pauses => "keeps pausing".to_string(),
+            SlowCause::Disk => "has a disk that is far slower than those of other brokers".to_string(),
             SlowCause::LateAcks { delay, peers_delay } => format!(
                 "takes {} ms to copy a record, and other followers take {} ms",
                 delay.as_millis(),
@@ -86,6 +92,7 @@ impl SlowCause {
     pub fn remedy(self) -> &'static str {
         match self {
             SlowCause::Pauses => "Look for a limit on its CPU, for swapping, and for other load on its machine.",
+            SlowCause::Disk => "Look for another program that uses the disk, or for a limit of the volume.",
             SlowCause::LateAcks { .. } => "Check its disks, its network and its CPU.",
         }
     }

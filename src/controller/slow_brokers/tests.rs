@@ -106,6 +106,28 @@ fn load_distance_and_catching_up_excuse_a_late_follower() {
 }
 
 #[test]
+fn the_canary_decides_only_where_no_leader_can_time_a_broker() {
+    let with_slow_disk = |seen: &[(i32, Lateness)]| {
+        let mut scene = Scene::of(3);
+        scene.slow_disks.push(BrokerId(3));
+        scene.sees(1, seen).after(60)
+    };
+    assert_eq!([with_slow_disk(&[]), with_slow_disk(&[(3, Unknown)])], [[3], [3]]);
+    assert_eq!([with_slow_disk(&[(3, Prompt)]), with_slow_disk(&[(3, CatchingUp)])], [NOBODY, NOBODY]);
+}
+
+#[test]
+fn a_slow_disk_upholds_a_verdict_while_the_other_follower_is_down() {
+    let mut scene = Scene::of(3);
+    assert_eq!(scene.sees(1, &[(3, Late)]).after(1), [3]);
+    scene.slow_disks.push(BrokerId(3));
+    scene.image.brokers.get_mut(&BrokerId(2)).unwrap().fenced = true;
+    assert_eq!(scene.sees(1, &[]).after(60), [3]);
+    scene.slow_disks.clear();
+    assert_eq!(scene.after(10), NOBODY);
+}
+
+#[test]
 fn a_second_of_three_brokers_is_slow_only_in_place_of_one_that_is_well_again() {
     let mut scene = Scene::of(3);
     for _ in 0..3 {
