@@ -159,7 +159,7 @@ impl LocalNode {
                 Err(error) if disk::is_transient(&error) => process::open_files_limit(),
                 counted => counted.ok(),
             },
-            replica_bytes: partitions.iter().map(|partition| partition.status().size_bytes).sum(),
+            replica_bytes: partitions.iter().filter_map(|partition| partition.measure(clock::now(), |_, _| ())).sum(),
             damaged_replicas: u64::try_from(self.local_partitions.gauges().damaged()).unwrap_or(0),
             certificates: certificates.collect(),
             replicas_without_head: without_head.take(100).collect(),

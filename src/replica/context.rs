@@ -3,6 +3,7 @@
 
 use super::config::ReplicaConfig;
 use super::contact::Contacts;
+use super::disk_turns::DiskTurns;
 use super::gauges::Gauges;
 use super::leader::isr::Peers;
 use super::leader::timing::Timings;
@@ -25,6 +26,8 @@ use tokio::sync::{Notify, Semaphore, broadcast};
 
 /// The replays at a time on a small node.
 const REPLAYS_AT_ONCE: usize = 2;
+/// The truncations at a time on a small node. They mostly wait for syncs.
+const CUTS_AT_ONCE: usize = 16;
 
 /// Finished passes that a fetcher may lag behind. Beyond that it looks at all its partitions.
 const COMPACTED_MAX: usize = 1_024;
@@ -64,6 +67,7 @@ pub(super) struct ReplicaContext {
     /// Limits how many partitions coordinators replay at the same time. Reading and decoding occupies a core, and a
     /// broker that takes over many partitions needs its cores for its other new work too.
     pub replay_turns: Semaphore,
+    pub cut_turns: DiskTurns,
 }
 
 impl ReplicaContext {
@@ -73,13 +77,14 @@ impl ReplicaContext {
         flusher: impl Into<FlusherSet>,
         image: Arc<Image>,
     ) -> Arc<ReplicaContext> {
-        let remote = config.bucket.clone().map(Remote::new);
+        let (remote, flusher) = (config.bucket.clone().map(Remote::new), flusher.into());
         Arc::new(ReplicaContext {
+            cut_turns: DiskTurns::new(CUTS_AT_ONCE, flusher.count()),
             remote_fetches: remote.as_deref().map(RemoteFetches::new),
             remote,
             broker,
             config,
-            flusher: flusher.into(),
+            flusher,
             image: ArcSwap::new(image),
             gauges: Gauges::default(),
             contacts: Contacts::default(),
@@ -96,6 +101,11 @@ impl ReplicaContext {
             compacted: broadcast::Sender::new(COMPACTED_MAX),
             replay_turns: Semaphore::new(crate::disk_turns::per_disk(REPLAYS_AT_ONCE, 1)),
         })
+    }
+
+    /// Returns whether the controller has found this broker slow.
+    pub(crate) fn is_slow_itself(&self) -> bool {
+        self.slow_brokers.load().contains(&self.broker)
     }
 
     pub(crate) fn epoch(&self) -> BrokerEpoch {

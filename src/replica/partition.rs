@@ -84,6 +84,8 @@ pub struct Partition {
     /// True while the log is truncated. The lock is then held over several syncs, so requests of clients are answered
     /// without it: their threads serve others too.
     is_truncating: AtomicBool,
+    /// The truncations that fetchers have asked for, and that have not ended.
+    pub(crate) pending_cuts: AtomicUsize,
     watchers: Mutex<Watchers>,
     /// Runs once between a read of the log and the check whether this node still leads.
     #[cfg(test)]
@@ -123,6 +125,7 @@ impl Partition {
             queued_for_tick: AtomicBool::new(false),
             flush_ended: Condition::default(),
             is_truncating: AtomicBool::new(false),
+            pending_cuts: AtomicUsize::new(0),
             watchers: Mutex::default(),
             #[cfg(test)]
             after_read: Mutex::default(),

@@ -42,6 +42,10 @@ impl FlusherSet {
         self.0.iter().position(|(path, _)| log.folder().parent() == Some(path)).unwrap_or(0)
     }
 
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
     pub fn get(&self, number: usize) -> &Flusher {
         &self.0[number].1
     }

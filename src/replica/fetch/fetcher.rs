@@ -8,6 +8,7 @@
 //! A partition that must be followed at once interrupts a parked fetch by closing the connection. Otherwise the leader
 //! would hear of it only after the fetch's wait, and acks=all would wait as long.
 
+use super::cuts::{self, Cut, Cuts, EndedCut};
 use super::mailbox::{Mailbox, Order};
 use super::slow_flushes::{Round, SlowFlushes, patience};
 use crate::context::ReplicaContext;
@@ -94,6 +95,7 @@ pub(crate) struct Fetcher {
     changed: BTreeSet<TopicPartition>,
     postponed: BTreeMap<TopicPartition, Instant>,
     slow: SlowFlushes,
+    cuts: Cuts,
     /// The size of the last response, until its records are flushed.
     response_bytes: usize,
     interrupted_at: Option<Instant>,
@@ -116,6 +118,7 @@ impl Fetcher {
             changed: BTreeSet::new(),
             postponed: BTreeMap::new(),
             slow: SlowFlushes::default(),
+            cuts: Cuts::default(),
             response_bytes: 0,
             interrupted_at: None,
         }
@@ -158,6 +161,7 @@ impl Fetcher {
         self.node.contacts.regained(self.leader);
         loop {
             self.take_orders(session);
+            self.take_ended_cuts(session);
             if self.followed.is_empty() {
                 return Disconnect::Interrupted;
             }
@@ -305,6 +309,7 @@ impl Fetcher {
         let now = clock::now();
         let next = self.postponed.values().min().map(|until| until.saturating_duration_since(now));
         let most = self.node.config.fetch_wait_max.min(self.slow.wait_max(now).unwrap_or(Duration::MAX));
+        let most = most.min(self.cuts.wait_max());
         next.map_or(most, |next| next.max(Duration::from_millis(1)).min(most))
     }
 
@@ -359,6 +364,10 @@ impl Fetcher {
                 continue;
             }
             let Some(followed) = self.followed.get(&id) else { continue };
+            if cuts::is_pending(&followed.partition) {
+                self.postpone(id, session);
+                continue;
+            }
             match followed.partition.position(followed.epoch) {
                 Some(position) => positions.push((id, position)),
                 None if followed.partition.still_follows(followed.epoch) => self.postpone(id, session),
@@ -401,7 +410,7 @@ impl Fetcher {
         let left = affordable.saturating_sub(self.slow.response_bytes()).max(affordable / 8);
         let answer_bytes_max = self.answer_bytes_max.min(left);
         // A slow broker makes few fetches, and producers do not wait for it. With small ones it would fall ever further behind.
-        let is_slow = self.node.slow_brokers.load().contains(&self.node.broker);
+        let is_slow = self.node.is_slow_itself();
         let partition_bytes_max = config.fetch_partition_bytes_max.max(if is_slow { answer_bytes_max } else { 0 });
         let partition = |position: &Position| encode(position, bytes(partition_bytes_max));
         let lane = (self.lane > 0 && session.is_new()).then(|| (FETCH_LANE_TAG, Bytes::from(vec![self.lane])));
@@ -437,16 +446,16 @@ impl Fetcher {
 
     fn take_partition(&mut self, session: &mut FetchSession, id: TopicPartition, data: PartitionData) {
         self.count_against_limit(id, data.records.as_ref().map_or(0, Bytes::len));
-        let (Some(followed), Some(position)) = (self.followed.get_mut(&id), session.get(id)) else { return };
+        let (Some(followed), Some(position)) = (self.followed.get(&id), session.get(id)) else { return };
         let (partition, epoch) = (&followed.partition, followed.epoch);
         let compaction = LeaderCompaction::of(&data);
         let outcome = match ResponseError::try_from_code(data.error_code) {
             None if compaction.must_restart => {
-                partition.on_missed_deletions(epoch, Offset(data.diverging_epoch.end_offset)).map(|()| true)
+                return self.cut(id, session, Cut::MissedDeletions(Offset(data.diverging_epoch.end_offset)));
             }
             None if data.diverging_epoch.epoch >= 0 => {
-                let answer = (LeaderEpoch(data.diverging_epoch.epoch), Offset(data.diverging_epoch.end_offset));
-                partition.on_diverging(epoch, answer).map(|()| true)
+                let common = data.diverging_epoch;
+                return self.cut(id, session, Cut::Diverging(LeaderEpoch(common.epoch), Offset(common.end_offset)));
             }
             None => partition.on_fetched(
                 epoch,
@@ -459,7 +468,7 @@ impl Fetcher {
                 },
             ),
             Some(ResponseError::OffsetOutOfRange) if data.log_start_offset >= 0 => {
-                partition.on_out_of_range(epoch, Offset(data.log_start_offset)).map(|()| true)
+                return self.cut(id, session, Cut::OutOfRange(Offset(data.log_start_offset)));
             }
             Some(ResponseError::OffsetMovedToTieredStorage) if data.log_start_offset >= 0 => {
                 partition.on_moved_to_bucket(epoch, Offset(data.log_start_offset)).map(|()| true)
@@ -469,6 +478,29 @@ impl Fetcher {
                 return self.postpone(id, session);
             }
         };
+        self.go_on_after(id, session, outcome);
+    }
+
+    /// Takes a partition out of the session until its log is cut.
+    fn cut(&mut self, id: TopicPartition, session: &mut FetchSession, cut: Cut) {
+        let Some(followed) = self.followed.get(&id) else { return };
+        self.cuts.begin(&self.node.cut_turns, followed.partition.clone(), followed.epoch, cut);
+        session.remove(id);
+    }
+
+    fn take_ended_cuts(&mut self, session: &mut FetchSession) {
+        while let Some(EndedCut { id, epoch, outcome }) = self.cuts.take_ended() {
+            if self.followed.get(&id).is_some_and(|followed| followed.epoch == epoch) {
+                self.postponed.remove(&id);
+                self.go_on_after(id, session, outcome.map(|()| true));
+            }
+        }
+    }
+
+    /// `outcome` tells whether the next fetch of the partition begins elsewhere.
+    fn go_on_after(&mut self, id: TopicPartition, session: &mut FetchSession, outcome: Result<bool, FollowError>) {
+        let Some(followed) = self.followed.get_mut(&id) else { return };
+        let (partition, epoch) = (&followed.partition, followed.epoch);
         match outcome {
             Ok(moved) => {
                 followed.refusals = 0;

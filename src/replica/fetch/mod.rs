@@ -5,6 +5,7 @@
 //!                                       └─→ partition/follow: append or truncate
 //! ```
 
+mod cuts;
 mod fetcher;
 pub(super) mod fetchers;
 mod mailbox;

@@ -10,6 +10,7 @@ use crate::request::{Fetched, Position};
 use crate::truncation::{self, Truncation};
 use highwater_config::topic::Durability;
 use highwater_ids::*;
+use highwater_log::config::WritePath;
 use highwater_log::damage::Damage;
 use highwater_log::error::{AppendError, TruncateError};
 use highwater_log::partition::compaction::state::CompactionState;
@@ -42,20 +43,27 @@ impl Partition {
             let log = state.log.as_ref()?;
             let offset = fill_start.unwrap_or(log.log_end());
             // The fetch acks everything below its offset. That must be on the disk, repaired records included.
-            let is_durable = log.durable_end() >= offset && !log.has_unsynced_patches();
+            let may_be_unsynced = fill_start.is_none() && self.trails(&state.role, offset);
+            let is_ready = (log.durable_end() >= offset || may_be_unsynced) && !log.has_unsynced_patches();
             let CompactionState { clean_end, deletions_end, .. } = log.compaction();
             Some(Position {
                 leader_epoch: epoch,
                 offset,
                 last_fetched_epoch: epoch_before(log, offset),
                 log_start: log.log_start(),
-                needs_flush: !is_durable && state.flushing.must_sync(log),
+                needs_flush: !is_ready && state.flushing.must_sync(log),
                 refused: state.refused,
                 fills: fill_start.is_some(),
                 empties: fill_start.is_some() && state.integrity.empties,
                 compaction: FollowerCompaction { clean_end, deletions_end },
             })
         })
+    }
+
+    /// Rule 24: returns whether this is a slow broker whose log ends below the leader's high watermark. A fetch from there
+    /// commits nothing and cannot bring it into the ISR, so it need not wait for a flush.
+    fn trails(&self, role: &Role, end: Offset) -> bool {
+        role.leader_log().is_some_and(|leader| end < leader.high_watermark) && self.node.is_slow_itself()
     }
 
     /// Returns whether this replica follows in `epoch`, even if it cannot fetch now. It may have to report damage to
@@ -76,8 +84,9 @@ impl Partition {
         outcome
     }
 
-    fn append_fetched(&self, epoch: LeaderEpoch, fetched: Fetched) -> Result<bool, FollowError> {
-        let batches = if fetched.records.is_empty() { None } else { Some(ValidBatches::from_leader(fetched.records)?) };
+    fn append_fetched(&self, epoch: LeaderEpoch, mut fetched: Fetched) -> Result<bool, FollowError> {
+        let records = std::mem::take(&mut fetched.records);
+        let batches = if records.is_empty() { None } else { Some(ValidBatches::from_leader(records)?) };
         let now_ms = clock::wall_ms();
         self.update(|state, actions| {
             let asked = fetched.asked;
@@ -87,7 +96,7 @@ impl Partition {
                 return filled.ok_or(FollowError::Superseded)?;
             }
             drop_uncompared(state, epoch, asked, fetched.log_start.min(fetched.high_watermark))?;
-            state.role.note_leader_log(epoch, fetched.log_start, fetched.compaction.removed_tombstones_end);
+            state.role.note_leader_log(epoch, &fetched);
             actions.tier = state.tier.is_none() && self.missing_head_in(state).is_some();
             let mut flush = false;
             // A tiered replica keeps its records until it has seen them in the bucket itself. They are the partition's,
@@ -117,13 +126,18 @@ impl Partition {
                 }
                 let end = log.log_end();
                 log.expect_compacted(&batches, &fetched.compaction)?;
-                log.set_write_path(state.flushing.write_path_of_follower());
+                let trails = batches.headers().last().is_some_and(|last| self.trails(&state.role, last.end_offset()));
+                // Nobody waits for the flush of a trailing log, so its records must not pile up in memory.
+                log.set_write_path(if trails { WritePath::PageCache } else { state.flushing.write_path_of_follower() });
                 state.flushing.expect_aborts(log, &batches);
                 log.append_as_follower(&batches, now_ms)?;
                 if end < fetched.high_watermark {
                     log.forget_copied_producers(end, fetched.compaction.producers_start);
                 }
-                flush = state.flushing.durability() == Durability::PageCache && log.has_rolled_at(end);
+                flush = match state.flushing.durability() {
+                    Durability::Sync => trails,
+                    Durability::PageCache => log.has_rolled_at(end),
+                };
                 if log.log_start() < before && is_empty {
                     log.advance_log_start(before)?;
                 }

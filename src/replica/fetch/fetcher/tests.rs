@@ -318,3 +318,26 @@ fn answers_grow_only_after_a_large_one_came_soon() {
     }
     assert_eq!(fetcher.answer_bytes_max, most);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cut_waits_for_its_turn_beside_the_fetcher_and_the_partition_goes_on_afterwards() {
+    let mut pair = start(Durability::PageCache).await;
+    let former = pair.followers[0].0.partition.clone();
+    pair.followers[0].0.show(&image_at(pair.port, 2, &[1, 2, 3], 0, 0, None));
+    former.append(&batch(&["x", "y"]), 1).unwrap();
+    let turns = pair.followers[0].0.node.cut_turns.of(0);
+    let all_turns = turns.acquire_many(turns.available_permits() as u32).await.unwrap();
+    pair.show_leader(1);
+    pair.show_followers(1, Durability::PageCache);
+    let appended = pair.leader.partition.append(&batch(&["a"]), -1).unwrap();
+    let asked = tokio::time::timeout(Duration::from_secs(10), async {
+        while !cuts::is_pending(&former) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    });
+    asked.await.expect("the cut is pending");
+    assert_eq!(former.status().log_end, Offset(2));
+    drop(all_turns);
+    answer(appended.wait).await.unwrap();
+    assert_eq!(former.status().log_end, Offset(1));
+}

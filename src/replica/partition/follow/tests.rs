@@ -176,3 +176,31 @@ async fn records_that_another_fetcher_has_appended_cast_no_suspicion_on_the_lead
     assert!(two.partition.on_fetched(LeaderEpoch(0), late).is_err());
     assert_eq!((two.end(), two.partition.position(LeaderEpoch(0)).unwrap().refused), (1, false));
 }
+
+#[tokio::test]
+async fn a_slow_broker_waits_for_no_flush_below_the_leaders_high_watermark() {
+    let [one, two, late] = three(Durability::Sync);
+    one.show(&image(1, &[1, 2], 0, 1, None));
+    for value in ["a", "b"] {
+        let appended = one.partition.append(&batch(&[value]), -1).unwrap();
+        two.catch_up(&one).await;
+        crate::testing::answer(appended.wait).await.unwrap();
+    }
+    late.partition.lock_state().flushing.set_paused(true);
+    let position = |epoch| late.partition.position(LeaderEpoch(epoch)).unwrap();
+    let take_one_batch = || {
+        let mut request = crate::testing::fetch_of(&position(0), late.node.broker, late.node.epoch());
+        request.max_bytes = 1;
+        let read = one.partition.read(&request).unwrap();
+        let (compaction, high_watermark, log_start) = (read.leader_compaction(), read.high_watermark, read.log_start);
+        let fetched =
+            Fetched { asked: request.offset, compaction, records: read.chunk.bytes, high_watermark, log_start };
+        late.partition.on_fetched(LeaderEpoch(0), fetched).unwrap();
+    };
+    take_one_batch();
+    assert!(position(0).needs_flush, "a sound broker always waits");
+    late.node.slow_brokers.store(std::sync::Arc::new(vec![BrokerId(3)]));
+    assert_eq!((position(0).offset, position(0).needs_flush), (Offset(1), false));
+    take_one_batch();
+    assert_eq!((position(0).offset, position(0).needs_flush), (Offset(2), true), "this fetch lets it join");
+}

@@ -2,6 +2,7 @@
 
 use crate::error::{LeaderHint, PartitionError};
 use crate::leader::LeaderState;
+use crate::request::Fetched;
 use crate::status::RoleSnapshot;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
@@ -27,6 +28,7 @@ pub(crate) struct LeaderLog {
     pub first_start: Offset,
     pub start: Offset,
     pub removed_tombstones_end: Offset,
+    pub high_watermark: Offset,
 }
 
 enum Kind {
@@ -77,10 +79,12 @@ impl Role {
         self.kind = Kind::Stopped;
     }
 
-    pub(crate) fn note_leader_log(&mut self, epoch: LeaderEpoch, start: Offset, removed_tombstones_end: Offset) {
+    pub(crate) fn note_leader_log(&mut self, epoch: LeaderEpoch, fetched: &Fetched) {
         if self.follows_in(epoch) {
+            let (start, high_watermark) = (fetched.log_start, fetched.high_watermark);
+            let removed_tombstones_end = fetched.compaction.removed_tombstones_end;
             let first_start = self.leader_log.map_or(start, |known| known.first_start);
-            self.leader_log = Some(LeaderLog { first_start, start, removed_tombstones_end });
+            self.leader_log = Some(LeaderLog { first_start, start, removed_tombstones_end, high_watermark });
         }
     }
     pub(crate) fn leader_log(&self) -> Option<LeaderLog> {
