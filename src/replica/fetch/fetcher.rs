@@ -325,11 +325,16 @@ impl Fetcher {
         if dirty.is_empty() {
             return positions;
         }
+        // A slow broker has written the records to the page cache, and even its journal would hold up the fetches.
+        let (response_bytes, commit_time) = match self.node.is_slow_itself() {
+            true => (0, Duration::ZERO),
+            false => (response_bytes, self.node.flusher.commit_time()),
+        };
         let may_go_on =
             self.followed.len() > 1 && self.slow.response_bytes() + response_bytes <= self.affordable_bytes();
         let (began, mut flushes) = (clock::now(), begin_syncs(&self.node.flusher, dirty));
         let has_ended = match may_go_on {
-            true => tokio::time::timeout(patience(self.node.flusher.commit_time()), flushes.ended()).await.is_ok(),
+            true => tokio::time::timeout(patience(commit_time), flushes.ended()).await.is_ok(),
             false => {
                 flushes.ended().await;
                 true

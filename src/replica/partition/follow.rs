@@ -127,8 +127,11 @@ impl Partition {
                 let end = log.log_end();
                 log.expect_compacted(&batches, &fetched.compaction)?;
                 let trails = batches.headers().last().is_some_and(|last| self.trails(&state.role, last.end_offset()));
-                // Nobody waits for the flush of a trailing log, so its records must not pile up in memory.
-                log.set_write_path(if trails { WritePath::PageCache } else { state.flushing.write_path_of_follower() });
+                // A slow broker fetches on beside its flushes, so their records must not pile up in memory.
+                log.set_write_path(match self.node.is_slow_itself() {
+                    true => WritePath::PageCache,
+                    false => state.flushing.write_path_of_follower(),
+                });
                 state.flushing.expect_aborts(log, &batches);
                 log.append_as_follower(&batches, now_ms)?;
                 if end < fetched.high_watermark {
