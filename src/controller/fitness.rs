@@ -49,12 +49,11 @@ impl ClusterHandicaps {
         matches!(worst, Some(Handicap::SlowDisk | Handicap::RefusesWrites))
     }
 
-    fn with_slow_disks(&self) -> Vec<BrokerId> {
-        self.0
-            .iter()
-            .filter(|(_, handicaps)| handicaps.worst() == Some(Handicap::SlowDisk))
-            .map(|(id, _)| *id)
-            .collect()
+    /// A disk that gets so slow that the canary gives up looks like one that refuses records. That upholds a verdict,
+    /// but begins none, because a full directory looks the same.
+    fn with_slow_disks(&self, is_named: impl Fn(BrokerId) -> bool) -> Vec<BrokerId> {
+        let is_slow = |broker: &BrokerId| self.0[broker].worst() == Some(Handicap::SlowDisk) || is_named(*broker);
+        self.with_bad_disks().into_iter().filter(is_slow).collect()
     }
 
     pub(crate) fn with_bad_disks(&self) -> BTreeSet<BrokerId> {
@@ -104,7 +103,8 @@ impl Fitness {
         }
         if now >= slow.judged_at + JUDGE_INTERVAL {
             slow.judged_at = now;
-            slow.brokers.judge(image, &self.reported_handicaps().with_slow_disks(), now);
+            let slow_disks = self.reported_handicaps().with_slow_disks(|broker| slow.brokers.contains(broker));
+            slow.brokers.judge(image, &slow_disks, now);
         }
         slow.brokers.verdicts().collect()
     }
@@ -127,5 +127,19 @@ impl Fitness {
         let brokers = self.brokers.lock();
         let unfit = brokers.iter().filter(|(_, broker)| *broker.handicaps != Handicaps::default());
         ClusterHandicaps(unfit.map(|(id, broker)| (*id, broker.handicaps.clone())).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_refuses_records_counts_as_slow_only_on_a_slow_broker() {
+        let all = [(1, Handicap::SlowDisk), (2, Handicap::RefusesWrites), (3, Handicap::Recovering)];
+        let of = |handicap| Arc::new(Handicaps { of_all: Some(handicap), of_replicas: BTreeMap::new() });
+        let handicaps = ClusterHandicaps(all.map(|(id, handicap)| (BrokerId(id), of(handicap))).into());
+        assert_eq!(handicaps.with_slow_disks(|_| false), [BrokerId(1)]);
+        assert_eq!(handicaps.with_slow_disks(|_| true), [BrokerId(1), BrokerId(2)]);
     }
 }

@@ -62,6 +62,10 @@ impl SlowBrokers {
         }
     }
 
+    pub(crate) fn contains(&self, broker: BrokerId) -> bool {
+        self.verdicts.contains_key(&broker)
+    }
+
     pub(crate) fn verdicts(&self) -> impl Iterator<Item = SlowBroker> {
         self.verdicts.values().map(|(slow, _)| *slow)
     }
@@ -143,8 +147,10 @@ impl SlowBrokers {
         // While most brokers pause, their delays differ by chance.
         let are_delays_usable = !are_most(pausing(Pauses::Frequent));
         let mut signs = Vec::from_iter(delays.iter().filter(|_| are_delays_usable).filter_map(of_delays));
-        // Leaders cannot time a follower that has left for its lag, or whose peers are down.
-        let is_untimed = |broker| delays.get(broker).into_iter().flatten().all(|it| it.lateness == Lateness::Unknown);
+        // Leaders cannot time a follower that has left for its lag, or whose peers are down. With a slow disk
+        // it may catch up for ever, so that is no excuse.
+        let says_nothing = |it: &FollowerDelay| matches!(it.lateness, Lateness::Unknown | Lateness::CatchingUp);
+        let is_untimed = |broker| delays.get(broker).into_iter().flatten().all(says_nothing);
         let begins_verdict = is_minority(slow_disks.len(), self.reports.len());
         for broker in slow_disks.iter().filter(|broker| self.reports.contains_key(broker) && is_untimed(*broker)) {
             signs.push((*broker, Signs { cause: SlowCause::Disk, begins_verdict, witnesses: 0 }));
@@ -177,7 +183,7 @@ fn signs_of_delays(delays: &[FollowerDelay], has_slow_disk: bool) -> Option<Sign
     let witnesses = known().filter(is_late).count();
     Some(Signs {
         cause: SlowCause::LateAcks { delay: worst.delay, peers_delay: worst.peers_delay },
-        begins_verdict: 2 * witnesses >= known().count() && !any(Lateness::CatchingUp),
+        begins_verdict: 2 * witnesses >= known().count() && (has_slow_disk || !any(Lateness::CatchingUp)),
         witnesses,
     })
 }

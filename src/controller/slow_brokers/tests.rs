@@ -113,7 +113,17 @@ fn the_canary_decides_only_where_no_leader_can_time_a_broker() {
         scene.sees(1, seen).after(60)
     };
     assert_eq!([with_slow_disk(&[]), with_slow_disk(&[(3, Unknown)])], [[3], [3]]);
-    assert_eq!([with_slow_disk(&[(3, Prompt)]), with_slow_disk(&[(3, CatchingUp)])], [NOBODY, NOBODY]);
+    assert_eq!(with_slow_disk(&[(3, Prompt)]), NOBODY);
+}
+
+#[test]
+fn catching_up_is_no_excuse_for_a_slow_disk() {
+    for by_other_leader in [CatchingUp, Late] {
+        let mut scene = Scene::of(3);
+        assert_eq!(scene.sees(1, &[(3, CatchingUp)]).sees(2, &[(3, by_other_leader)]).after(60), NOBODY);
+        scene.slow_disks.push(BrokerId(3));
+        assert_eq!(scene.after(1), [3], "{by_other_leader:?}");
+    }
 }
 
 #[test]
