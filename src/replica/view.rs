@@ -18,6 +18,8 @@ pub struct ReplicaView {
     pub durability: Durability,
     pub is_mirror: bool,
     pub is_tiered: bool,
+    /// The node knows that the controller has found it slow.
+    pub is_slow: bool,
     pub leader: Option<LeaderView>,
 }
 

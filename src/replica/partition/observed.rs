@@ -24,6 +24,7 @@ impl Partition {
             durability: state.flushing.durability(),
             is_mirror: state.is_read_only_mirror(),
             is_tiered: state.tier.is_some(),
+            is_slow: self.node.is_slow_itself(),
             leader: state.role.leader().map(LeaderState::view),
         });
     }

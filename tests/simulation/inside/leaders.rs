@@ -1,7 +1,7 @@
 //! Checks the decisions of a leader (replication.md, rules 1 to 4 and 6).
 
 use super::log_start;
-use super::model::{Leadership, Partition};
+use super::model::{Leadership, Partition, Replica};
 use crate::machine::{self, seam};
 use crate::report;
 use highwater_ids::{BrokerId, Offset};
@@ -94,11 +94,16 @@ fn check_acknowledgement(
     let (own, epoch, end) =
         (&partition.replicas[&view.broker], view.leader_epoch, follower.end.unwrap_or(Offset::ZERO));
     let replica = partition.replicas.get(&follower.broker);
+    // Rule 24: below the high watermark, a slow broker need not have synced its records.
+    let has = |it: &Replica| it.stored_end >= end || (end < view.high_watermark && it.slow_end >= end);
     // The follower may have moved on since it sent the fetch.
-    let Some(replica) = replica.filter(|it| it.epoch > epoch || (it.epoch == epoch && it.stored_end >= end)) else {
+    let Some(replica) = replica.filter(|it| it.epoch > epoch || (it.epoch == epoch && has(it))) else {
         let known = replica.map(|replica| format!("{} in epoch {}", replica.describe(), replica.epoch));
         partition.fail("false acknowledgement", format_args!("{} counts {end} in epoch {epoch}; {known:?}", own.host));
     };
+    if replica.epoch == epoch && replica.stored_end < end {
+        report::count("fetches of slow brokers ahead of their syncs", 1);
+    }
     if let Some(since) = trailing_since {
         if machine::now() < replica.epoch_since.max(*since) + OLD_START_PATIENCE {
             let start = follower.log_start;

@@ -89,6 +89,8 @@ pub(super) struct Replica {
     pub epoch_since: Duration,
     /// The highest end that the replica could have acknowledged in that epoch.
     pub stored_end: Offset,
+    /// The highest end of its log in that epoch while it was a slow broker.
+    pub slow_end: Offset,
     pub era: Option<LeaderEpoch>,
     pub leadership: Option<Leadership>,
     pub is_page_cache: bool,

@@ -36,6 +36,10 @@ pub(super) fn check(partition: &mut Partition, log: &PartitionLog, view: &Replic
         if is_new_epoch {
             (replica.epoch, replica.epoch_since, replica.stored_end) =
                 (view.leader_epoch, machine::now(), Offset::ZERO);
+            replica.slow_end = Offset::ZERO;
+        }
+        if view.is_slow {
+            replica.slow_end = replica.slow_end.max(log.log_end());
         }
         replica.era = view.unclean_epoch;
     }
@@ -108,6 +112,7 @@ fn open(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView) {
         epoch: before.as_ref().map_or(LeaderEpoch::NONE, |before| before.epoch),
         epoch_since: machine::now(),
         stored_end: before.as_ref().map_or(Offset::ZERO, |before| before.stored_end),
+        slow_end: before.as_ref().map_or(Offset::ZERO, |before| before.slow_end),
         era: before.as_ref().and_then(|before| before.era),
         leadership: None,
         is_page_cache: false,
