@@ -61,6 +61,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("damage repaired in place", "the damaged records were replaced with the leader's copy"),
     ("damage cut off", "this log was truncated where the damage begins"),
     ("leadership given up", "fitter replicas lead where there are any"),
+    ("broker keeps crashing", "keeps crashing"),
     ("slow broker", "so it leaves the in-sync replicas that can spare it"),
     ("slow broker well again", "no longer counts as slow"),
     ("listeners closed", "closing the client listeners"),

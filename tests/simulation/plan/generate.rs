@@ -141,6 +141,8 @@ impl Plan {
         let mut shape = shape.with_expiry(&mut chance, &workloads);
         // The list of all schemas must fit into the share of the responses.
         shape.limits.retain(|name, _| name != "buffer divisor" || !(has("schemas") || has("crossing")));
+        // With tiny responses, a follower behind a slow link could never keep up.
+        shape.limits.retain(|name, _| name != "buffer divisor" || !has("slow"));
         Plan { seed, seconds, bug: choices.bug.clone(), workloads, reaches: Vec::new(), shape, lasting, faults }
     }
 

@@ -97,6 +97,10 @@ async fn write(run: &Run, topic: &str, number: i32) {
 
 async fn finale(run: &Run) {
     run.finale().await;
+    // For minutes such a broker is less fit to lead than a slow one, which then keeps its leaderships and follows nobody.
+    if seam::lines_since("broker keeps crashing", Duration::ZERO).iter().any(|(host, _)| run.cluster.has_had(*host)) {
+        return report::count("finales left out after repeated crashes", 1);
+    }
     let mut chance = machine::stream("slow");
     let brokers = run.cluster.brokers();
     let all = within(WHOLE_MAX, "the topics were not described", async || partitions(&brokers[0]).await).await;
