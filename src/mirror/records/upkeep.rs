@@ -49,7 +49,10 @@ impl PartitionCopy {
         let is_replicated = partition.is_mirror_replicated();
         let is_compared = matches!(cursor.phase, Phase::Copying { .. });
         let report = match (&topic.state, mirrored.seal.or(cursor.seal)) {
-            (MirrorState::FailingOver, _) if is_replicated => LeaderReport::Sealed(*cursor.seal.insert(here)),
+            // A promotion seals at the source's end, so only a failover can meet a longer log.
+            (MirrorState::FailingOver, _) if is_replicated && partition.is_end_everywhere() => {
+                LeaderReport::Sealed(*cursor.seal.insert(here))
+            }
             (MirrorState::FailingOver, _) => return None,
             _ if cursor.finding.is_some() => cursor.finding.filter(|_| mirrored.fault.is_none())?,
             (MirrorState::Promoting, Some(seal)) => {

@@ -118,10 +118,10 @@ impl Partition {
     /// Returns the offset from which the records are this cluster's own. `None` unless a former mirror takes writes.
     pub fn mirrored_end(&self) -> Option<Offset> {
         let state = self.state.lock();
-        state.mirror.as_ref()?.mirrored_end(state.log.as_ref()?)
+        state.mirror.as_ref()?.end_before_cutover(state.log.as_ref()?)
     }
 
-    /// Whether this node leads, and any next leader would have the same end. The high watermark of an empty log does
+    /// Whether this node leads, and any next leader would have its whole log. The high watermark of an empty log does
     /// not tell that, because a skip raises it without the followers.
     pub fn is_mirror_replicated(&self) -> bool {
         let state = self.state.lock();
@@ -129,6 +129,12 @@ impl Partition {
             let may_have_skipped = log.log_start() == log.log_end() && log.log_end() > Offset::ZERO;
             state.watermarks.high() == log.log_end() && (!may_have_skipped || leader.is_end_everywhere())
         })
+    }
+
+    /// Whether this node leads, and no next leader would have a longer log. A follower may have copied further under an
+    /// earlier leader, and truncates only when it fetches from this one.
+    pub fn is_end_everywhere(&self) -> bool {
+        self.state.lock().leading(LeaderEpoch::NONE).is_ok_and(|(_, leader)| leader.is_end_everywhere())
     }
 }
 

@@ -100,6 +100,36 @@ async fn a_skip_counts_for_a_seal_only_once_the_followers_have_made_it() {
 }
 
 #[tokio::test]
+async fn a_failover_waits_for_each_eligible_replica_that_may_have_copied_further() {
+    let [one, two, _] = replicas(&mirror_image(1, &[1, 2], FLOOR, MirrorPartition::default()));
+    copy(&one, 0);
+    two.catch_up(&one).await;
+    copy(&one, 1);
+    two.show(&mirror_image(2, &[2], FLOOR + 1, MirrorPartition::default()));
+    assert!(two.partition.is_mirror_replicated() && !two.partition.is_end_everywhere(), "broker 1 is in the ELR");
+
+    let next = mirror_image(2, &[1, 2], FLOOR + 2, MirrorPartition::default());
+    one.show(&next);
+    two.show(&next);
+    assert!(two.partition.is_mirror_replicated() && !two.partition.is_end_everywhere(), "broker 1 has not truncated");
+    one.catch_up(&two).await;
+    assert_eq!((two.partition.is_end_everywhere(), one.end()), (true, 1));
+}
+
+#[tokio::test]
+async fn copies_behind_the_seal_are_not_taken_for_own_records() {
+    let [one, ..] = replicas(&mirror_image(1, &[1, 2], FLOOR, MirrorPartition::default()));
+    copy(&one, 0);
+    copy(&one, 1);
+    let seal =
+        Seal { end: Offset(1), leader_epoch: LeaderEpoch(FLOOR + 1), source_epoch: LeaderEpoch(3), source_end: None };
+    let failed_over = MirrorPartition { is_writable: true, seal: Some(seal), ..MirrorPartition::default() };
+    one.show(&mirror_image(1, &[1], FLOOR + 3, failed_over));
+    one.partition.append(&batch(&["own"]), 1).unwrap();
+    assert_eq!((one.partition.mirrored_end(), one.end()), (Some(Offset(2)), 3));
+}
+
+#[tokio::test]
 async fn only_the_link_writes_until_the_promotion_and_never_after_it() {
     let [one, ..] = replicas(&mirror_image(1, &[1], FLOOR, MirrorPartition::default()));
     let end_of = |epoch| one.partition.end_of_epoch(LeaderEpoch::NONE, LeaderEpoch(epoch)).unwrap().unwrap().1.0;

@@ -84,9 +84,18 @@ impl MirrorRules {
     }
 
     /// Returns the end of the mirrored records that the log still has. After a fork, its own records begin below the seal.
-    pub(crate) fn mirrored_end(&self, log: &PartitionLog) -> Option<Offset> {
+    fn mirrored_end(&self, log: &PartitionLog) -> Option<Offset> {
         let (epoch, sealed) = self.mirrored_end?;
         Some(log.end_of_epoch(epoch).map_or(sealed, |(_, end)| end.min(sealed)))
+    }
+
+    /// Returns the end of the records from before the cut-over. It lies above the seal if an unclean election or a
+    /// recovery has chosen a replica that had copied further.
+    pub(crate) fn end_before_cutover(&self, log: &PartitionLog) -> Option<Offset> {
+        let (sealed_epoch, _) = self.mirrored_end?;
+        // An epoch that retention has removed seems to end at the log start.
+        let has_record = |end: &Offset| log.epoch_at(Offset(end.0 - 1)).is_some_and(|last| last <= sealed_epoch);
+        log.end_of_epoch(sealed_epoch).map(|(_, end)| end).filter(has_record).or_else(|| self.mirrored_end(log))
     }
 
     /// Returns the reversal, if the log still ends with records that this cluster took behind the common end.
