@@ -5,7 +5,7 @@ use super::applied_times::AppliedTimes;
 use super::key_value::{KeyValueStore, WriteBatch};
 use super::log_store::{LogStore, LogStoreError};
 use super::reserve::Reserve;
-use super::sled_store::SledStore;
+use super::sled_store::{SledStore, SyncFile};
 use super::state_machine::StateMachine;
 use super::types::*;
 use crate::command::{Answer, Command};
@@ -19,6 +19,7 @@ use openraft::testing::{StoreBuilder, Suite};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader, RaftSnapshotBuilder};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -188,38 +189,62 @@ async fn the_state_machine_returns_to_its_snapshot() {
     assert_eq!(publisher.events_since(RaftIndex(3)).map(|e| e.len()), Ok(1));
 }
 
-/// Returns for each segment in sled's file where it begins in the log, and up to where the log was stable at that time.
-fn segments(db: &File) -> Vec<(i64, i64)> {
-    let count = db.len().unwrap().div_ceil(1 << 20);
-    let header = |segment: u64| {
-        let mut header = [0; 20];
-        db.read_at(&mut header, segment << 20).ok().filter(|count| *count == 20)?;
-        let number = |at: usize| i64::from_le_bytes(header[at..at + 8].try_into().unwrap()) ^ i64::MAX;
-        let is_whole = header[..4] == (crc32fast::hash(&header[4..]) ^ u32::MAX).to_le_bytes();
-        is_whole.then(|| (number(4), number(12)))
-    };
-    (0..count).filter_map(header).collect()
+const SEGMENT_BYTES: u64 = 1 << 20;
+
+/// A segment in sled's file, as its header describes it.
+#[derive(Clone, Copy, Default)]
+struct SledSegment {
+    file_offset: u64,
+    log_offset: i64,
+    /// The log was stable up to here when the segment began.
+    stable: i64,
+}
+
+impl SledSegment {
+    fn list(db: &File) -> Vec<SledSegment> {
+        let read = |file_offset: u64| {
+            let mut header = [0; 20];
+            db.read_at(&mut header, file_offset).ok().filter(|count| *count == 20)?;
+            let number = |at: usize| i64::from_le_bytes(header[at..at + 8].try_into().unwrap()) ^ i64::MAX;
+            let is_whole = header[..4] == (crc32fast::hash(&header[4..]) ^ u32::MAX).to_le_bytes();
+            is_whole.then(|| SledSegment { file_offset, log_offset: number(4), stable: number(12) })
+        };
+        (0..db.len().unwrap()).step_by(SEGMENT_BYTES as usize).filter_map(read).collect()
+    }
+
+    fn content(self, db: &File) -> Vec<u8> {
+        let mut bytes = vec![0; SEGMENT_BYTES as usize];
+        let count = db.read_at(&mut bytes, self.file_offset).unwrap();
+        bytes.truncate(count);
+        bytes
+    }
+}
+
+/// Returns a sync that fails if a header calls a segment whole although sled has written to it since the last sync.
+fn checking_sync(syncs: Arc<AtomicUsize>) -> SyncFile {
+    let (mut synced, mut synced_content) = (SledSegment::default(), Vec::new());
+    Box::new(move |db| {
+        let segments = SledSegment::list(db);
+        let stable = segments.iter().map(|segment| segment.stable).fold(0, i64::max);
+        let is_unchanged = synced.content(db) == synced_content;
+        let durable = synced.log_offset + i64::from(is_unchanged) * SEGMENT_BYTES as i64;
+        // Everything before the segment that `stable` is in has to be durable.
+        if stable - stable % SEGMENT_BYTES as i64 > durable {
+            return Err(std::io::Error::other(format!("stable to {stable}, and durable to {durable} at least")));
+        }
+        synced = segments.into_iter().max_by_key(|segment| segment.log_offset).unwrap_or_default();
+        synced_content = synced.content(db);
+        syncs.fetch_add(1, Ordering::Relaxed);
+        db.sync_data()
+    })
 }
 
 /// An opening after a power cut relies on this: see `sled_store`.
 #[tokio::test]
 async fn no_segment_header_covers_a_segment_that_is_not_durable() {
-    let folder = tempfile::tempdir().unwrap();
-    let syncs = Arc::new(std::sync::atomic::AtomicUsize::new(0));
-    let (counted, mut durable) = (syncs.clone(), 0);
-    let sync = move |db: &File| {
-        let segments = segments(db);
-        let (newest, stable) = segments.iter().fold((0, 0), |most, found| (most.0.max(found.0), most.1.max(found.1)));
-        // Everything before the segment that `stable` is in has to be durable.
-        let is_covered = stable >> 20 << 20 <= durable;
-        if !is_covered {
-            return Err(std::io::Error::other(format!("stable to {stable}, and durable to {durable} at least")));
-        }
-        durable = newest;
-        counted.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        db.sync_data()
-    };
-    let mut log = LogStore::open_with(folder.path(), Reserve::none(folder.path()), Box::new(sync)).unwrap();
+    let (folder, syncs) = (tempfile::tempdir().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let sync = checking_sync(syncs.clone());
+    let mut log = LogStore::open_with(folder.path(), Reserve::none(folder.path()), sync).unwrap();
     // A follower catches up, a snapshot is taken, and the log goes on while it is purged.
     for from in (0..11_000).step_by(1_000) {
         log.blocking_append((from..from + 1_000).map(|index| entry(index, 400))).await.unwrap();
@@ -235,7 +260,30 @@ async fn no_segment_header_covers_a_segment_that_is_not_durable() {
     log.truncate(log_id(11_200)).await.unwrap();
     assert_eq!(log.reader().last_log_id().unwrap(), Some(log_id(11_199)));
     log.blocking_append((11_200..11_300).map(|index| entry(index, 400))).await.unwrap();
-    assert!(syncs.load(std::sync::atomic::Ordering::Relaxed) > 500);
+    assert!(syncs.load(Ordering::Relaxed) > 500);
+}
+
+/// sled closes a segment that a flush fills to within 32 bytes. The next batch first writes the header of the next
+/// segment alone, so the headers after that cover the closed segment.
+#[test]
+fn a_segment_that_is_full_at_a_sync_gets_no_later_write() {
+    let has_filled_a_segment = |attempt: usize| {
+        let folder = tempfile::tempdir().unwrap();
+        let store =
+            SledStore::open(folder.path(), Reserve::none(folder.path()), checking_sync(Arc::default())).unwrap();
+        let (db, mut keys) = (File::open(&folder.path().join("db")).unwrap(), 0_u32..);
+        let mut write = |count: usize, value_bytes: usize| {
+            let changes = keys.by_ref().take(count).map(|key| (key.to_be_bytes().to_vec(), Some(vec![7; value_bytes])));
+            store.write(WriteBatch { changes: changes.collect(), bytes: 0 }).unwrap();
+        };
+        while let Some(left @ 1..) = SEGMENT_BYTES.checked_sub(db.len().unwrap()) {
+            write(1, (left as usize / 50).clamp(attempt, 4_000));
+        }
+        let is_full = db.len().unwrap() == SEGMENT_BYTES;
+        write(500, 4_000);
+        is_full && SledSegment::list(&db).iter().any(|segment| segment.stable == SEGMENT_BYTES as i64 + 19)
+    };
+    assert!((1..100).any(has_filled_a_segment));
 }
 
 /// The first sync covers the pages that sled has merged. Votes and entries do not pay for it.
