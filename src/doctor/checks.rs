@@ -80,6 +80,7 @@ pub(crate) fn examine(facts: &Facts) -> FindProblemsResponse {
         wholly_refusing_brokers: wholly_refusing.map(|node| node.node).chain(blocked).collect(),
         sound_brokers: facts.image.brokers.keys().filter(|id| facts.is_sound(**id)).map(|id| id.0).collect(),
         memory: facts.of_nodes().filter_map(|node| node.memory.clone()).collect(),
+        slow_brokers: facts.slow_brokers().into_keys().map(|broker| broker.0).collect(),
         has_silent_leader: silent.clone().any(|(id, _)| facts.leads(*id)),
         silent_nodes: silent.map(|(id, _)| id.0).collect(),
         ..FindProblemsResponse::default()

@@ -7,7 +7,7 @@ use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::address::is_loopback;
-use highwater_proto::admin::{DirectoryFacts, NodeFacts, Severity};
+use highwater_proto::admin::{DirectoryFacts, NodeFacts, Severity, SlowFollower};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -64,6 +64,12 @@ impl Facts {
 
     pub(crate) fn of_nodes(&self) -> impl Iterator<Item = &NodeFacts> {
         self.examined().map(|examined| &examined.facts)
+    }
+
+    /// Returns the live brokers that any node knows to be slow.
+    pub(crate) fn slow_brokers(&self) -> BTreeMap<BrokerId, &SlowFollower> {
+        let named = self.of_nodes().flat_map(|node| &node.slow_followers).map(|slow| (BrokerId(slow.broker), slow));
+        named.filter(|(broker, _)| self.image.is_alive(*broker)).collect()
     }
 
     pub(crate) fn responds(&self, node: BrokerId) -> bool {

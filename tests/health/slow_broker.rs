@@ -65,7 +65,11 @@ fn a_pausing_broker_leaves_the_isrs_that_can_spare_it_and_stands_in_for_one_that
         (sum(&cluster, &[3], "highwater_slow_follower")? == 1.0).then_some(())
     });
     assert!(get(&cluster, 3, "/readyz").unwrap().0.contains("200"));
-    assert!(!cluster.cli(1, &["broker", "can-stop", "2"]).ok());
+    wait_for("can-stop names the slow broker and the remedy", DEADLINE, || {
+        let refused = cluster.cli(1, &["broker", "can-stop", "2"]);
+        assert!(!refused.ok());
+        ["broker 3 is slow", "broker drain 2"].iter().all(|part| refused.stderr().contains(part)).then_some(())
+    });
 
     cluster.stop(2);
     assert!(!cluster.log(2).contains("has not taken this one's place"));

@@ -46,6 +46,7 @@ pub struct StopDecision {
     /// Brokers with replicas that would leave the ISR with the next record, and those with only such replicas.
     refusing_brokers: Vec<i32>,
     wholly_refusing_brokers: Vec<i32>,
+    slow_brokers: Vec<i32>,
     live_nodes: BTreeSet<i32>,
     nodes: BTreeMap<i32, Obstacles>,
 }
@@ -86,12 +87,14 @@ impl StopDecision {
             nodes,
             refusing_brokers: Vec::new(),
             wholly_refusing_brokers: Vec::new(),
+            slow_brokers: Vec::new(),
         }
     }
 
     /// Call this before partitions are added. A broker that was not examined stands in for nobody.
     pub fn consider_disks(&mut self, health: FindProblemsResponse) {
         let FindProblemsResponse { sound_brokers, refusing_brokers, wholly_refusing_brokers, .. } = health;
+        self.slow_brokers = health.slow_brokers;
         self.live_nodes.retain(|node| sound_brokers.contains(node) || refusing_brokers.contains(node));
         (self.refusing_brokers, self.wholly_refusing_brokers) = (refusing_brokers, wholly_refusing_brokers);
     }
@@ -121,6 +124,12 @@ impl StopDecision {
         let obstacles = self.nodes.get(&node).ok_or_else(|| Status::not_found(format!("there is no node {node}")))?;
         let Obstacles { quorum, degraded, without_spare } = obstacles;
         let no_majority = |why: &str| format!("without its vote the metadata quorum would have no majority, {why}");
+        let slow = self.slow_brokers.iter().filter(|slow| degraded.count > 0 && **slow != node).map(|slow| {
+            format!(
+                "broker {slow} is slow and is kept out of sync, so repair it, or let it stand in with \
+                `highwater broker drain {node}`"
+            )
+        });
         let reasons = [
             quorum.must_wait.then(|| no_majority("because other voters are down or behind")),
             quorum.causes_downtime.then(|| no_majority("because there are fewer than three voters")),
@@ -132,7 +141,7 @@ impl StopDecision {
             can_stop: verdict.can_stop(allow_downtime),
             must_wait: verdict.must_wait,
             causes_downtime: verdict.causes_downtime,
-            reasons: reasons.into_iter().flatten().collect(),
+            reasons: reasons.into_iter().flatten().chain(slow).collect(),
         })
     }
 }

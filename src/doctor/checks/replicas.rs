@@ -7,7 +7,7 @@ use highwater_proto::admin::Severity::{Critical, Note, Warning};
 use highwater_proto::admin::{Finding, SlowFollower};
 use highwater_text::quoting::operand;
 use highwater_text::words::{counted, listed, named};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// Partitions with the same problem, and the brokers that they lack.
@@ -20,9 +20,7 @@ struct Affected<'a> {
 pub(crate) fn replicas(facts: &Facts) -> Vec<Finding> {
     let image = &facts.image;
     let [mut offline, mut lost, mut below_min, mut behind, mut single]: [Affected<'_>; 5] = Default::default();
-    let mut slow: BTreeMap<BrokerId, &SlowFollower> =
-        facts.of_nodes().flat_map(|node| &node.slow_followers).map(|slow| (BrokerId(slow.broker), slow)).collect();
-    slow.retain(|broker, _| image.is_alive(*broker));
+    let slow = facts.slow_brokers();
     for topic in image.topics.values() {
         for (number, partition) in topic.partitions.iter().enumerate() {
             let name = (topic.name.as_str(), number);
