@@ -249,6 +249,8 @@ fn a_hanging_disk_is_not_trusted_when_its_broker_returns_from_a_fence() {
     powered.start_all(Under::Shim);
     powered.create_topic("t", 3);
     let cluster = &powered.cluster;
+    // A slow broker would stay out of the ISRs, and this test needs its replicas in them.
+    cluster.cli(1, &["broker", "config", "set", "default", "highwater.slow.follower.enable=false"]).assert_ok("config");
     powered.set_faults(2, &[Fault::Frozen { below: powered.data(2).join("partitions/.canary") }]);
     wait_for_verdict(cluster, "degraded", "A test record fails");
     powered.signal(2, "-STOP");
