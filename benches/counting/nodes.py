@@ -46,9 +46,8 @@ class Counts(NamedTuple):
 
 def add_up(profiles: list[Path], note: str) -> Counts:
     """Returns the sum over the profiles of a node's threads, with the note of preload.c."""
-    clock_reads, disk_bytes = map(int, note.split())
-    # Only under valgrind does a look at the clock enter the kernel.
-    instructions, system_calls = 0, -clock_reads
+    calls_left_out, disk_bytes = map(int, note.split())
+    instructions, system_calls = 0, -calls_left_out
     for text in map(Path.read_text, profiles):
         # Raft, heartbeats and the watch over the memory cost by the time, and not by the records.
         if "on_control_thread" not in text:

@@ -6,8 +6,11 @@
 // It also counts the blocks that writes to files touch. The kernel's own count depends on the size of its folios and on
 // the time of its write-backs.
 //
-// SIGUSR2 makes callgrind write the counts since the last signal. The file "counted" then gets the number of looks at
-// the clock, and the disk bytes. The first signal starts the counting.
+// Two kinds of system calls are left out. A look at the clock enters the kernel only under valgrind. And tokio wakes
+// its own poller for a new timer unless another one is due sooner, so the moment of a round would decide those calls.
+//
+// SIGUSR2 makes callgrind write the counts since the last signal. The file "counted" then gets the number of calls to
+// leave out, and the disk bytes. The first signal starts the counting.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <limits.h>
@@ -28,13 +31,16 @@
 
 #define NANOS_PER_SECOND 1000000000L
 #define BLOCK_BYTES 4096
+#define FILES_MAX 1024
 // Declares `next`, the C library's own function. The allocator calls some of them before any constructor has run.
 #define NEXT(name) \
     static __typeof__(name) *next; \
     if (!next) next = dlsym(RTLD_NEXT, #name)
 
-static atomic_long clock_reads, disk_bytes;
-static __thread __attribute__((tls_model("initial-exec"))) bool is_control;
+static atomic_long calls_left_out, disk_bytes;
+static atomic_int poller_of_file[FILES_MAX];
+static __thread __attribute__((tls_model("initial-exec"))) bool is_control, has_woken_itself;
+static __thread __attribute__((tls_model("initial-exec"))) int own_poller = -1;
 
 // The name of this function marks the profiles of the main thread and of the thread named "control".
 __attribute__((noinline)) static void on_control_thread(void) { __asm__ volatile(""); }
@@ -50,7 +56,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     NEXT(clock_gettime);
     int result = next(clock, time);
     if (is_control) on_control_thread();
-    clock_reads += !is_control;
+    calls_left_out += !is_control;
     if (result == 0 && (clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE || clock == CLOCK_BOOTTIME)) {
         long nanos = (time->tv_sec * NANOS_PER_SECOND + time->tv_nsec) / SLOWDOWN;
         *time = (struct timespec){nanos / NANOS_PER_SECOND, nanos % NANOS_PER_SECOND};
@@ -61,7 +67,28 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 int epoll_wait(int poller, struct epoll_event *events, int count, int timeout_ms) {
     NEXT(epoll_wait);
     if (timeout_ms > 0 && timeout_ms < INT_MAX / SLOWDOWN) timeout_ms *= SLOWDOWN;
-    return next(poller, events, count, timeout_ms);
+    own_poller = poller;
+    int ready = next(poller, events, count, timeout_ms);
+    // The thread's own wake-up was the only event.
+    calls_left_out += has_woken_itself && ready == 1;
+    has_woken_itself = false;
+    return ready;
+}
+
+int epoll_ctl(int poller, int operation, int file, struct epoll_event *event) {
+    NEXT(epoll_ctl);
+    if (file >= 0 && file < FILES_MAX) poller_of_file[file] = operation == EPOLL_CTL_DEL ? 0 : poller;
+    return next(poller, operation, file, event);
+}
+
+// A write of eight bytes to an eventfd wakes its poller.
+ssize_t write(int file, const void *bytes, size_t length) {
+    NEXT(write);
+    if (!is_control && length == 8 && file >= 0 && file < FILES_MAX && poller_of_file[file] == own_poller) {
+        has_woken_itself = true;
+        calls_left_out++;
+    }
+    return next(file, bytes, length);
 }
 
 // An interrupted sleep begins again, because `rest` stays as it is.
@@ -128,13 +155,13 @@ static sigset_t signals;
 // Callgrind cannot start inside a signal handler, so a thread waits for the signal.
 static void *write_counts(void *unused) {
     for (int number; sigwait(&signals, &number) == 0;) {
-        long reads = atomic_exchange(&clock_reads, 0), bytes = atomic_exchange(&disk_bytes, 0);
+        long calls = atomic_exchange(&calls_left_out, 0), bytes = atomic_exchange(&disk_bytes, 0);
         CALLGRIND_START_INSTRUMENTATION;
         // CALLGRIND_DUMP_STATS would write only the counts of this thread.
         VALGRIND_MONITOR_COMMAND("dump");
         FILE *note = fopen("counted", "w");
         if (!note) abort();
-        fprintf(note, "%ld %ld\n", reads, bytes);
+        fprintf(note, "%ld %ld\n", calls, bytes);
         fclose(note);
     }
     return unused;
