@@ -231,8 +231,12 @@ impl Check<'_> {
             let remedy = "Turn ACLs on before clients come here; docs/security/acls.md shows how.";
             report.add(Severity::Warning, "ACLs", "", "This cluster stores ACLs, but does not enforce them.", remedy);
         }
-        if !self.source.has_groups_here {
-            ignored_groups(in_scope, report);
+        match &found.groups_claim {
+            _ if !self.source.has_groups_here() => ignored_groups(in_scope, report),
+            Some(there) if in_scope.iter().any(|acl| acl.entry.principal.kind == Principal::GROUP) => {
+                compare_claims(there, &self.source.groups_claim_here, report);
+            }
+            _ => {}
         }
         if let Some(problem) = withheld {
             let remedy =
@@ -293,4 +297,15 @@ fn ignored_groups(mut acls: Vec<&Acl>, report: &mut Report) {
                       for single users.";
         report.add(Severity::Warning, "principal", &printable(&entry.principal), problem, remedy);
     }
+}
+
+/// Warns if the same ACLs for groups would mean other logins here than at the source.
+fn compare_claims(there: &str, here: &str, report: &mut Report) {
+    let problem = match there {
+        _ if there == here => return,
+        "" => format!("The ACLs for groups have no effect at the source, but count here, by the claim {here}."),
+        _ => format!("The source reads groups from the claim {}, and this cluster from {here}.", printable(there)),
+    };
+    let remedy = format!("Give both clusters the same {GROUPS_CLAIM}, or check that both name the same people.");
+    report.add(Severity::Warning, "ACLs", "", problem, &remedy);
 }

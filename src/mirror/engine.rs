@@ -40,16 +40,16 @@ impl Engine {
 
     /// Returns the client of a link's source. Its connections fail if another cluster responds.
     pub fn source(&self, link: &Link) -> Source {
-        self.context.source(link).with_groups_here(self.has_groups())
+        self.context.source(link).with_claim_here(self.groups_claim())
     }
 
     /// Returns a client for a source that has no link yet.
     pub fn probe(&self, settings: &LinkSettings) -> Source {
-        Source::new(settings.clone(), None, self.context.credentials.clone()).with_groups_here(self.has_groups())
+        Source::new(settings.clone(), None, self.context.credentials.clone()).with_claim_here(self.groups_claim())
     }
 
-    fn has_groups(&self) -> bool {
-        !configs_in_force(&self.context.config.kafka, &self.context.quorum.image()).text(GROUPS_CLAIM).is_empty()
+    fn groups_claim(&self) -> Arc<str> {
+        configs_in_force(&self.context.config.kafka, &self.context.quorum.image()).text(GROUPS_CLAIM).into()
     }
 
     /// Returns the progress of the mirror partitions that this broker leads, promoted ones included.

@@ -26,7 +26,8 @@ pub const FETCH_FILLS_TAG: i32 = 10_001;
 pub const FETCH_EMPTIES_TAG: i32 = 10_004;
 /// A tagged field of our own in a Fetch request: one byte with the lane of the follower's fetcher, unless that is 0.
 pub const FETCH_LANE_TAG: i32 = 10_000;
-/// A tagged field of DescribeAcls, by which a link asks for the ACLs of subjects too. The response repeats it.
+/// A tagged field of DescribeAcls, by which a link asks for the ACLs of subjects too. The response repeats it,
+/// with the broker's claim for groups as its value.
 pub const SUBJECT_ACLS_TAG: i32 = 10_021;
 /// A tagged field of Metadata, by which a link asks for the hold on deletions. The response repeats it in each held topic.
 pub const HOLD_TAG: i32 = 10_022;

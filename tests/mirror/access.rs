@@ -91,7 +91,15 @@ fn a_deny_for_a_group_is_copied_only_while_the_groups_claim_is_in_force() {
 
     sites.here("broker config set default highwater.oidc.groups.claim=/groups --yes");
     wait_copied([true, true, true]);
-    assert!(!check().contains("Group:"), "{}", check());
+    assert!(check().contains("no effect at the source, but count here"), "{}", check());
+    for (claim, differs) in [("/roles", true), ("/groups", false)] {
+        sites.at_source(&format!("broker config set default highwater.oidc.groups.claim={claim} --yes"));
+        let is_expected = |said: &String| match differs {
+            true => said.contains("from the claim /roles, and this cluster from /groups"),
+            false => !said.contains("claim") && !said.contains("Group:"),
+        };
+        wait_for(&format!("the check has compared {claim}"), DEADLINE, || Some(check()).filter(is_expected));
+    }
 
     sites.here("broker config unset default highwater.oidc.groups.claim --yes");
     // The denial stays, so that it counts again with the claim, even after the link has ended.

@@ -36,8 +36,8 @@ pub(crate) enum Target {
 #[derive(Clone)]
 pub struct Source {
     pub(crate) access: Arc<SourceAccess>,
-    /// ACLs for `Group:` principals had an effect on this cluster when the engine handed out this clone.
-    pub(crate) has_groups_here: bool,
+    /// This cluster's claim for groups, from the time when the engine handed out this clone. Empty if it had none.
+    pub(crate) groups_claim_here: Arc<str>,
     known: Arc<Mutex<KnownBrokers>>,
     /// Bound: the mirror topics of this cluster.
     pub(super) floor_rises: Arc<Mutex<BTreeMap<TopicId, FloorRises>>>,
@@ -55,11 +55,21 @@ impl Source {
     /// With a `cluster_id`, connections to any other cluster fail.
     pub(crate) fn new(settings: LinkSettings, cluster_id: Option<String>, credentials: CredentialsDir) -> Source {
         let access = SourceAccess { settings, credentials, cluster_id, last_login: Mutex::default() };
-        Source { access: Arc::new(access), has_groups_here: false, known: Arc::default(), floor_rises: Arc::default() }
+        Source {
+            access: Arc::new(access),
+            groups_claim_here: Arc::default(),
+            known: Arc::default(),
+            floor_rises: Arc::default(),
+        }
     }
 
-    pub(crate) fn with_groups_here(self, has_groups_here: bool) -> Source {
-        Source { has_groups_here, ..self }
+    pub(crate) fn with_claim_here(self, groups_claim_here: Arc<str>) -> Source {
+        Source { groups_claim_here, ..self }
+    }
+
+    /// Whether ACLs for `Group:` principals have an effect on this cluster.
+    pub(crate) fn has_groups_here(&self) -> bool {
+        !self.groups_claim_here.is_empty()
     }
 
     /// Whether this client was made with these arguments.

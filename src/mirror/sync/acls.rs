@@ -42,6 +42,8 @@ pub struct SourceAcls {
     pub unsupported: usize,
     /// Those of them that are denials for a `Group:` principal.
     pub(crate) group_denials: Vec<Acl>,
+    /// The claim from which the source reads a login's groups. Empty if it has none; `None` if it does not tell.
+    pub(crate) groups_claim: Option<String>,
     /// Permissions that are not in `acls`, each with a denial that limits it and that this cluster cannot enforce.
     withheld: BTreeMap<Acl, String>,
     /// The broker has listed the ACLs of subjects. Kafka has none, and release 0.5 hides them.
@@ -150,10 +152,12 @@ pub async fn describe(source: &Source) -> Result<Option<SourceAcls>, SyncError> 
         return Ok(None);
     }
     SyncError::check(response.error_code, "list its ACLs")?;
-    let has_subjects = response.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
+    let groups_claim = response.unknown_tagged_fields.get(&SUBJECT_ACLS_TAG);
+    let groups_claim = groups_claim.map(|claim| String::from_utf8_lossy(claim).into_owned());
+    let has_subjects = groups_claim.is_some();
     // Only Highwater lists subjects. Other brokers may find groups in a directory, also for logins without a token.
-    let takes_group_denials = has_subjects && source.has_groups_here;
-    Ok(Some(SourceAcls { has_subjects, ..SourceAcls::of(&response.resources, takes_group_denials) }))
+    let takes_group_denials = has_subjects && source.has_groups_here();
+    Ok(Some(SourceAcls { has_subjects, groups_claim, ..SourceAcls::of(&response.resources, takes_group_denials) }))
 }
 
 /// Returns those of [`SourceAcls::only_here`] that the source once had from this cluster. It copies the source's ACLs
@@ -174,7 +178,7 @@ pub async fn copy_and_find_revoked(
     if !response.unknown_tagged_fields.contains_key(&REVOKED_ACLS_TAG) {
         return Ok(Vec::new());
     }
-    let (image, revoked) = (context.quorum.image(), SourceAcls::of(&response.resources, source.has_groups_here).acls);
+    let (image, revoked) = (context.quorum.image(), SourceAcls::of(&response.resources, source.has_groups_here()).acls);
     let Some(stored) = image.mirrors.links.get(link).filter(|it| is_reversed(&image, it)) else {
         return Ok(Vec::new());
     };

@@ -7,6 +7,7 @@ use crate::errors::{Code, ErrorReply};
 use crate::handlers::intents::{catch_up, submit_valid};
 use crate::names::text;
 use bytes::Bytes;
+use highwater_config::sign_on::GROUPS_CLAIM;
 use highwater_metadata::access::acl::{Acl, ResourceType};
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::image::Image;
@@ -34,7 +35,11 @@ pub(crate) async fn describe(
 ) -> DescribeAclsResponse {
     let with_subjects = request.unknown_tagged_fields.contains_key(&SUBJECT_ACLS_TAG);
     let former_source = request.unknown_tagged_fields.get(&REVOKED_ACLS_TAG).cloned();
-    let tags = [with_subjects.then_some(SUBJECT_ACLS_TAG), former_source.is_some().then_some(REVOKED_ACLS_TAG)];
+    let claim = || Bytes::from(context.services.logins.rules().configs.get(GROUPS_CLAIM));
+    let tags = [
+        with_subjects.then(|| (SUBJECT_ACLS_TAG, claim())),
+        former_source.is_some().then(|| (REVOKED_ACLS_TAG, Bytes::new())),
+    ];
     let selected = match (admit(context, 1), former_source, fields::describe_filter(request)) {
         (Err(error), ..) => Err(error),
         (Ok(()), _, None) => Ok(Vec::new()),
@@ -64,7 +69,7 @@ pub(crate) async fn describe(
         .with_error_code(code)
         .with_error_message(message)
         .with_resources(resources.collect())
-        .with_unknown_tagged_fields(tags.into_iter().flatten().map(|tag| (tag, Bytes::new())).collect())
+        .with_unknown_tagged_fields(tags.into_iter().flatten().collect())
 }
 
 /// Returns the ACLs that links from this source have seen in force here, and that are gone.
