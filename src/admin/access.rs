@@ -4,7 +4,7 @@ use crate::explanation::explain;
 use highwater_admin_api::access::acl_message::{self, CHANGES_MAX};
 use highwater_admin_context::errors::{self, Reply};
 use highwater_admin_context::parts::AdminParts;
-use highwater_metadata::access::acl::Acl;
+use highwater_metadata::access::acl::{Acl, ResourceType};
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 use highwater_metadata::access::principal::Principal;
@@ -92,6 +92,7 @@ impl Users for AccessService {
 impl Acls for AccessService {
     async fn list(&self, request: Request<ListAclsRequest>) -> Reply<AclsResponse> {
         let mut acls = AclFilter::default().select(&self.parts.image().access);
+        acls.retain(|acl| request.get_ref().include_roles || acl.pattern.resource_type != ResourceType::Role);
         if let Some(principal) = &request.get_ref().principal {
             let wanted = [acl_message::principal(principal).map_err(invalid)?, Principal::user("*")];
             acls.retain(|acl| wanted.contains(&acl.entry.principal));

@@ -89,7 +89,8 @@ pub async fn run(acls: Acls, access: &ClusterAccess, format: Format) -> anyhow::
         Command::Remove(sentence) => change(&sentence.read()?, false, access, format).await,
         Command::Why { sentence, groups } => why::run(sentence.read()?, &groups, access, format).await,
         Command::List { user } => {
-            let request = ListAclsRequest { principal: user.map(|user| sentence::principal(&user).to_string()) };
+            let principal = user.map(|user| sentence::principal(&user).to_string());
+            let request = ListAclsRequest { principal, include_roles: true };
             let mut client = access.acls().await?;
             let mut answer = client.list(request).await.map_err(call_error)?.into_inner();
             answer.acls.sort_by(|a, b| a.principal.cmp(&b.principal));

@@ -272,7 +272,9 @@ static MIRRORS: Part =
 
 static USERS: Part = part("users", 5_000, |_| Ok(vec![Call::new("list", "Users/List", &ListUsersRequest {})]));
 
-static ACLS: Part = part("acls", 5_000, |_| Ok(vec![Call::new("list", "Acls/List", &ListAclsRequest::default())]));
+static ACLS: Part = part("acls", 5_000, |_| {
+    Ok(vec![Call::new("list", "Acls/List", &ListAclsRequest { principal: None, include_roles: true })])
+});
 
 static QUOTAS: Part =
     part("quotas", 5_000, |_| Ok(vec![Call::new("list", "Quotas/List", &ListQuotasRequest::default())]));

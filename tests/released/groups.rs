@@ -81,4 +81,7 @@ fn stored_acls_for_groups_count_only_once_the_upgrade_is_finalized() {
     let told = admin.soon("highwater cluster upgrade finalize 2>&1");
     assert!(told.contains("begin to count") && told.contains("Group:interns may not read topic pay"), "{told}");
     wait_for("the groups count", super::cluster::DEADLINE, || access(&stage).filter(|it| *it == [false, true]));
+
+    admin.ok("highwater acl add Group:sre may act as admin; highwater acl list | grep -F 'may act as admin'");
+    assert_eq!(admin.ok(&format!("{LAST_RELEASE} acl list")), listed.replacen("2\n", "", 1), "it knows no roles");
 }
