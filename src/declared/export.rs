@@ -106,6 +106,7 @@ pub(crate) fn document(state: &ClusterState) -> (Item, Vec<String>) {
         }),
         (!state.stores_groups_claim() && state.acls.iter().any(|acl| acl.entry.principal.kind == Principal::GROUP))
             .then(|| format!("the export lacks {GROUPS_CLAIM}, without which its ACLs for groups have no effect")),
+        state.hides_objects.then(|| "the export leaves out the objects that the ACLs hide from you".into()),
         state.note_on_schedules(|_| true),
     ];
     let notes = notes.into_iter().flatten().chain(state.overridden_configs.values().cloned());

@@ -27,6 +27,8 @@ pub(crate) struct ClusterState {
     pub enforces_acls: bool,
     pub allows_without_acl: bool,
     pub awaits_restore: bool,
+    /// The ACLs hide some topics, groups or subjects from the caller.
+    pub hides_objects: bool,
     /// For each config that single brokers have set for themselves, a sentence that names them.
     pub overridden_configs: BTreeMap<String, String>,
     /// The defaults that topics inherit from a node's file.
@@ -66,6 +68,7 @@ impl ClusterState {
             enforces_acls: described.enforces_acls,
             allows_without_acl: described.allows_without_acl,
             awaits_restore: described.awaits_restore,
+            hides_objects: described.hides_objects,
             overridden_configs: described.overridden_configs.into_iter().collect(),
             file_defaults: described.file_defaults.into_iter().collect(),
             ..ClusterState::default()

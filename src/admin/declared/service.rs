@@ -11,13 +11,13 @@ use highwater_admin_api::role::Role;
 use highwater_admin_context::audit_notes::NotedLosses;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_metadata::access::acl::Operation;
-use highwater_metadata::sets::{MEMBERS_PER_CHANGE, SetChange, pack, unpack};
+use highwater_metadata::image::Image;
+use highwater_metadata::sets::{MEMBERS_PER_CHANGE, SetChange, unpack};
 use highwater_proto::admin::declared_change::Kind;
 use highwater_proto::admin::declared_server::Declared;
 use highwater_proto::admin::*;
 use highwater_registry::names::{context_of, qualified};
 use highwater_security::acl::resource::Resource;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -30,13 +30,11 @@ impl Declared for DeclaredService {
     async fn describe(&self, request: Request<DescribeDeclaredRequest>) -> Reply<DescribeDeclaredResponse> {
         let mut described = state::describe(&self.0.parts, CallerRole::of(&request)).await?;
         let acls = CallerAcls::of(&request);
-        // `apply` releases the members that it does not find, so it must not learn of those that it cannot see.
-        let hidden = described.topics.extract_if(.., |topic| !is_shown(&acls, Resource::Topic(&topic.name)));
-        let hidden = BTreeSet::from_iter(hidden.filter_map(|topic| unpack(&topic.id).next()));
-        for set in described.sets.iter_mut().filter(|_| !hidden.is_empty()) {
-            set.members = pack(&Vec::from_iter(unpack(&set.members).filter(|member| !hidden.contains(member))));
-        }
+        let count = described.topics.len() + described.groups.len();
+        described.topics.retain(|topic| is_shown(&acls, Resource::Topic(&topic.name)));
         described.groups.retain(|group| is_shown(&acls, Resource::Group(&group.name)));
+        described.hides_objects = described.topics.len() + described.groups.len() < count
+            || (acls.is_limited() && hides_subjects(&acls, &self.0.parts.image()));
         Ok(Response::new(described))
     }
 
@@ -102,4 +100,9 @@ impl DeclaredService {
 
 fn is_shown(acls: &CallerAcls, resource: Resource<'_>) -> bool {
     acls.sees(resource) && acls.allows(Operation::DescribeConfigs, resource, Some(Role::Viewer))
+}
+
+fn hides_subjects(acls: &CallerAcls, image: &Image) -> bool {
+    let (access, schemas) = (access::of(acls), &image.schemas);
+    !(schemas.subjects.keys().all(|name| access.lists(name)) && schemas.settings.keys().all(|name| access.lists(name)))
 }

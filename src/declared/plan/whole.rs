@@ -23,7 +23,11 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
     if let Some(name) = options.set {
         let none = Default::default();
         let stored = &state.sets.get(name).unwrap_or(&none).members;
-        (plan.claimed, plan.released) = (&kept - stored, stored - &kept);
+        plan.claimed = &kept - stored;
+        // A member that was not found may only be hidden.
+        if !state.hides_objects {
+            plan.released = stored - &kept;
+        }
     }
     let has = |phase| plan.steps.iter().any(|step| step.phase == phase);
     let joining = Vec::from_iter(state.topics.iter().filter(|(_, it)| plan.claimed.contains(&it.id)).map(|it| it.0));
@@ -52,6 +56,7 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
         (state.awaits_restore && has(Phase::CreateTopics)).then(|| {
             "the bucket holds another cluster, and `highwater cluster restore` refuses topics that exist here".into()
         }),
+        state.hides_objects.then(|| "the ACLs hide some objects from you, so the plan leaves those as they are".into()),
         state.note_on_schedules(|name| declared.topics.contains_key(name) && !growing.contains(&name)),
     ];
     plan.notes.extend(notes.into_iter().flatten());
