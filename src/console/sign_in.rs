@@ -26,7 +26,7 @@ const FIRST_PAGE: &str = "cluster";
 /// The address is kept in a cookie during the sign-on.
 const RETURN_BYTES_MAX: usize = 600;
 
-/// Responds to a visitor who must sign in before `view`'s page, or who has asked to.
+/// Asks the visitor to sign in. The visitor then returns to the page of `view`.
 pub(crate) async fn ask(view: View, request: &Parts) -> Response {
     let caller = view.visitor.caller();
     let wanted = request.uri.path_and_query().and_then(|all| all.as_str().strip_prefix("/console/"));

@@ -36,6 +36,8 @@ pub(crate) fn facts(node: &NodeConfig, image: &Image, rules: &LoginRules) -> Log
         has_logins_in_file: file.get(ADMIN_LOGINS),
         problems,
         checks: checks.collect(),
+        has_seen_groups: rules.issuer.as_ref().is_some_and(|issuer| issuer.has_seen_groups()),
+        logins_without_claim: rules.issuer.as_ref().map_or(0, |issuer| issuer.logins_without_claim()),
     }
 }
 

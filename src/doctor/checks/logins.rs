@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 pub(crate) fn logins(facts: &Facts) -> Vec<Finding> {
     let nodes = Vec::from_iter(facts.of_nodes().filter_map(|node| Some((node.node, node.logins.as_ref()?))));
-    let first = [idle_denials(facts, &nodes), waiting_settings(facts, &nodes)];
+    let first = [idle_denials(facts, &nodes), unseen_claim(facts, &nodes), waiting_settings(facts, &nodes)];
     first.into_iter().flatten().chain(unusable(&nodes)).chain(differences(&nodes)).collect()
 }
 
@@ -40,6 +40,18 @@ fn idle_denials(facts: &Facts, nodes: &[(i32, &LoginFacts)]) -> Option<Finding> 
                  ACLs."
     ));
     Some(finding.run(command))
+}
+
+/// Only a note, because the tokens of services often lack the claim, and no person may have logged in yet.
+fn unseen_claim(facts: &Facts, nodes: &[(i32, &LoginFacts)]) -> Option<Finding> {
+    let without = nodes.iter().fold(0, |sum: u64, (_, it)| sum.saturating_add(it.logins_without_claim));
+    let is_unseen = without > 0 && !nodes.iter().any(|(_, it)| it.has_seen_groups);
+    (is_unseen && !group_acls::denials(&facts.image.access).is_empty()).then(|| {
+        let logins = counted(without, "login");
+        Finding::new(Note, format!("No token has had the claim that {GROUPS_CLAIM} names, in {logins}."))
+            .because("If the name is wrong, nobody has groups, and no denial of a group counts.")
+            .mend("Sign on as a member of a group, and check that `highwater whoami` shows it.")
+    })
 }
 
 fn waiting_settings(facts: &Facts, nodes: &[(i32, &LoginFacts)]) -> Option<Finding> {

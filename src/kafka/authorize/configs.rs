@@ -8,6 +8,7 @@ use highwater_config::definition::Change;
 use highwater_config::dynamic::change_of;
 use highwater_config::schedule::TARGET;
 use highwater_config::share::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
+use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_metadata::access::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
 use highwater_metadata::group_change::GroupMember;
 use highwater_registry::names::topic_of;
@@ -26,11 +27,14 @@ fn resource(resource_type: i8, name: &str) -> Resource<'_> {
 /// Brokers write a schedule topic's records to its target without ACLs, so naming a target needs Write on it.
 /// The target's readers get the schemas of the `topic`, so the client must be allowed to read those that exist.
 pub(super) fn require_target(rights: &Rights<'_>, topic: &str, config: &str, value: Option<&str>) -> Result<(), Code> {
+    if config == ACCEPTS_DEAD_LETTERS.name() && is_on(value) && rights.copies_need_grants() {
+        return rights.require(Write, Resource::Topic(topic));
+    }
     let Some(target) = value.map(str::trim).filter(|target| config == TARGET.name() && !target.is_empty()) else {
         return Ok(());
     };
     rights.require(Write, Resource::Topic(target))?;
-    rights.refuse_if_denied(Read, Resource::Topic(topic))?;
+    rights.require_source(Resource::Topic(topic))?;
     let image = rights.context.services.quorum.image();
     let opens_schemas = !rights.sees_topic(topic)
         && image.schedule_target(topic) != Some(target)
@@ -45,8 +49,7 @@ fn refuse_denied_copies(
     config: &str,
     value: Option<&str>,
 ) -> Result<(), Code> {
-    let is_on = value.map(str::trim).is_some_and(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false"));
-    let routes = is_on && [DEAD_LETTER_TOPIC.name(), DEAD_LETTER_COPY.name()].contains(&config);
+    let routes = is_on(value) && [DEAD_LETTER_TOPIC.name(), DEAD_LETTER_COPY.name()].contains(&config);
     let (Resource::Group(name), true) = (resource, routes) else { return Ok(()) };
     let image = rights.context.services.quorum.image();
     // The group may read further topics later, and a deletion makes it forget the present ones.
@@ -58,10 +61,19 @@ fn refuse_denied_copies(
     }
     for member in image.groups.groups.get(name).into_iter().flat_map(|group| group.members.values()) {
         if let GroupMember::Share(member) = &**member {
-            member.subscribed_topics.iter().try_for_each(|it| rights.refuse_if_denied(Read, Resource::Topic(it)))?;
+            member.subscribed_topics.iter().try_for_each(|it| rights.require_source(Resource::Topic(it)))?;
         }
     }
+    let named = value.filter(|_| config == DEAD_LETTER_TOPIC.name()).map(|target| target.trim().to_string());
+    let target = named.or_else(|| DEAD_LETTER_TOPIC.stored(image.configs.own_of_group(name)));
+    if let Some(target) = target.filter(|target| !target.is_empty() && rights.copies_need_grants()) {
+        rights.require(Write, Resource::Topic(&target))?;
+    }
     rights.refuse_if_denied(Read, resource)
+}
+
+fn is_on(value: Option<&str>) -> bool {
+    value.map(str::trim).is_some_and(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false"))
 }
 
 /// Some configs of the cluster decide which logins are trusted, so they need the permission that manages users.

@@ -5,6 +5,7 @@ use crate::audit::lines;
 use crate::context::RequestContext;
 use crate::errors::Code;
 use crate::refusals;
+use highwater_config::sign_on::ADMIN_LOGINS;
 use highwater_metadata::access::acl::Operation;
 use highwater_security::acl::denials;
 use highwater_security::acl::permissions::{Decision, Permissions};
@@ -58,6 +59,20 @@ impl Rights<'_> {
     /// As [`Rights::may`], but a denial is Kafka's code for the type of the resource.
     pub(crate) fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Code> {
         if self.may(operation, resource) { Ok(()) } else { Err(denial_code(resource)) }
+    }
+
+    /// Whether a client needs grants to make brokers copy records. Kafka asks for none, but the admin port does. So
+    /// this holds while that port takes the same logins.
+    pub(super) fn copies_need_grants(&self) -> bool {
+        self.context.services.logins.rules().configs.get(ADMIN_LOGINS)
+    }
+
+    /// Checks the source of the records that brokers are to copy.
+    pub(super) fn require_source(&self, resource: Resource<'_>) -> Result<(), Code> {
+        match self.copies_need_grants() {
+            true => self.require(Operation::Read, resource),
+            false => self.refuse_if_denied(Operation::Read, resource),
+        }
     }
 
     /// Needs no grant, but fails if an ACL denies the operation.

@@ -6,7 +6,7 @@ use super::provider::{self, Provider, REQUEST_TIMEOUT};
 use super::settings::SignOnSettings;
 use crate::groups::Groups;
 use crate::identity::Identity;
-use crate::sasl::issuer::{Claims, IssuerRules};
+use crate::sasl::issuer::{Claims, IssuerRules, UNVERIFIED_NAME};
 use crate::sasl::logins::Logins;
 use crate::sasl::workers::Workers;
 use crate::session::Origin;
@@ -145,9 +145,6 @@ impl SignOn {
         outcome.ok_or_else(|| SignOnError::Unavailable("the node is stopping".into()))?
     }
 }
-
-/// The reason for refusing a token whose user is an address that anybody could have typed in.
-pub const UNVERIFIED_NAME: &str = "it names the user by the claim email, but its claim email_verified is not true";
 
 /// Makes the checks of OpenID Connect Core, 3.1.3.7, that an access token does not need.
 fn check_id_token(Claims(claims): &Claims, client_id: &str, nonce: &str) -> Result<(), &'static str> {

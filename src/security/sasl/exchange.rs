@@ -2,7 +2,7 @@
 
 use super::decoy::{self, UserKeys};
 use super::error::Refusal;
-use super::issuer::IssuerRules;
+use super::issuer::{IssuerRules, UNVERIFIED_NAME};
 use super::logins::Logins;
 use super::mechanism::Mechanism;
 use super::scram::{self, Challenge, ClientFirst};
@@ -10,6 +10,7 @@ use super::{bearer, keys};
 use crate::identity::{Identity, Proof};
 use highwater_config::properties::undo_latin1;
 use highwater_config::secret::Secret;
+use highwater_config::sign_on::ADMIN_LOGINS;
 use highwater_metadata::access::credential::{ScramCredential, ScramMechanism};
 use highwater_metadata::access::principal::Principal;
 use highwater_metadata::image::Image;
@@ -142,12 +143,17 @@ fn verify_configured(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result
 }
 
 async fn verify_bearer(logins: &Logins, client: IpAddr, message: &[u8]) -> Result<Step, Refusal> {
-    let issuer = logins.rules().issuer.clone().ok_or(Refusal::of_token("OAUTHBEARER is off"))?;
+    let rules = logins.rules();
+    let issuer = rules.issuer.clone().ok_or(Refusal::of_token("OAUTHBEARER is off"))?;
     let message = bearer::Message::parse(message).ok_or(Refusal::Malformed("it holds no bearer token"))?;
     let claims = issuer.verify(&logins.workers, client, message.token, None).await?;
     let user = issuer.user(&claims)?;
     if message.acts_as.is_some_and(|other| scram::unescape(&other).as_ref() != Some(&user)) {
         return Err(Refusal::OtherAuthorizationId);
+    }
+    // With logins on the admin port, the issuer's tokens are in the hands of people, who can edit their address.
+    if rules.configs.get(ADMIN_LOGINS) && issuer.has_disowned_name(&claims) {
+        return Err(Refusal::of_token(UNVERIFIED_NAME));
     }
     let groups = issuer.groups(&claims)?.map_or_else(|| issuer.groups_without_claim(), Ok)?;
     let identity = Identity::member(Principal::user(user), groups);

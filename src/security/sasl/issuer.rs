@@ -17,9 +17,12 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{DecodingKey, Validation};
 use serde_json::Value;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 const REQUIRED: [Key<String>; 5] = [JWKS_URL, BEARER_ISSUER, BEARER_AUDIENCE, BEARER_ALGORITHMS, BEARER_USER_CLAIM];
+
+/// The reason for refusing a token whose user is an address that anybody could have typed in.
+pub const UNVERIFIED_NAME: &str = "it names the user by the claim email, but its claim email_verified is not true";
 
 /// The conditions that a token must meet.
 pub struct IssuerRules {
@@ -33,6 +36,8 @@ pub struct IssuerRules {
     groups_claim: String,
     requires_groups: bool,
     is_replaced: AtomicBool,
+    has_seen_groups: AtomicBool,
+    logins_without_claim: AtomicU64,
 }
 
 /// The claims of a token whose signature, issuer, audience and times are right.
@@ -75,6 +80,8 @@ impl IssuerRules {
             groups_claim: configs.get(GROUPS_CLAIM),
             requires_groups: requires_groups(configs),
             is_replaced: AtomicBool::new(false),
+            has_seen_groups: AtomicBool::new(false),
+            logins_without_claim: AtomicU64::new(0),
         }
     }
 
@@ -86,6 +93,15 @@ impl IssuerRules {
     /// Whether no token can pass, because the issuer's keys could never be read.
     pub fn lacks_keys(&self) -> bool {
         self.keys.are_missing()
+    }
+
+    /// Whether a token has had the claim for groups. A claim that no token has may be mistyped.
+    pub fn has_seen_groups(&self) -> bool {
+        self.has_seen_groups.load(Ordering::Relaxed)
+    }
+
+    pub fn logins_without_claim(&self) -> u64 {
+        self.logins_without_claim.load(Ordering::Relaxed)
     }
 
     pub fn is_replaced(&self) -> bool {
@@ -141,11 +157,14 @@ impl IssuerRules {
 
     /// Returns `None` if the claim is missing.
     pub(crate) fn groups(&self, Claims(claims): &Claims) -> Result<Option<Groups>, Refusal> {
-        groups_in(claims, &self.groups_claim)
+        let groups = groups_in(claims, &self.groups_claim)?;
+        self.has_seen_groups.fetch_or(groups.is_some(), Ordering::Relaxed);
+        Ok(groups)
     }
 
     /// Returns the groups of a login whose tokens lack the claim.
     pub(crate) fn groups_without_claim(&self) -> Result<Groups, Refusal> {
+        self.logins_without_claim.fetch_add(1, Ordering::Relaxed);
         let claim = &self.groups_claim;
         let refuse =
             || Refusal::of_token(format!("it lacks the claim {claim}; check its scopes, or see {GROUPS_REQUIRED}"));
@@ -164,6 +183,11 @@ impl IssuerRules {
     pub(crate) fn has_unverified_name(&self, Claims(claims): &Claims) -> bool {
         // Amazon Cognito writes the value as a text.
         self.user_claim == "email" && claims["email_verified"] != true && claims["email_verified"] != "true"
+    }
+
+    /// Whether the issuer even says that it has not confirmed that address. Some issuers never say either.
+    pub(crate) fn has_disowned_name(&self, Claims(claims): &Claims) -> bool {
+        self.user_claim == "email" && (claims["email_verified"] == false || claims["email_verified"] == "false")
     }
 }
 

@@ -112,6 +112,10 @@ fn a_refused_token_names_its_claim_on_every_port() {
     for verified in [json!(false), Value::Null] {
         assert!(by_email(verified).unwrap_err().message().contains("email_verified"));
     }
+    let on_kafka = |verified: Value| {
+        stage.nodes.connect(1, LISTENER).login_bearer(&with(json!({"email": "admin", "email_verified": verified})))
+    };
+    assert!(on_kafka(json!(false)).unwrap_err().contains("email_verified") && on_kafka(Value::Null).is_ok());
 }
 
 #[test]
@@ -272,6 +276,43 @@ fn a_person_cannot_shed_a_denial_by_a_scope_or_by_a_copy_or_guess_unseen() {
 }
 
 #[test]
+fn copies_need_the_same_grants_on_both_ports() {
+    let stage = Stage::start("sign-on-copies", 1);
+    stage.admin().ok("highwater topic create now; highwater topic create dlq.work
+        highwater topic create later --config highwater.schedule.target=now");
+    stage.allow("everyone may alter-configs all topics\neveryone may alter-configs all groups");
+    stage.allow("everyone may describe all topics\neveryone may write topic now");
+    stage.allow("ann may read topic later\nann may write topic dlq.work");
+    let changes = [
+        (2, "later", "highwater.schedule.target", "now"),
+        (2, "dlq.work", "errors.deadletterqueue.group.enable", "true"),
+        (32, "work", "errors.deadletterqueue.topic.name", "dlq.work"),
+        (32, "work", "errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    let on_kafka = |token: &str, (kind, name, config, value): (i8, &str, &str, &str)| {
+        let config = AlterableConfig::default().with_name(text(config)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+        let request =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
+        stage.kafka(1, token).call(1, &request).responses[0].error_code == 0
+    };
+    for change @ (kind, name, config, value) in changes {
+        for (user, is_allowed) in [("bob", false), ("ann", true)] {
+            let token = stage.provider.token(user, &[]);
+            let (topic, group) = ((kind == 2).then(|| name.into()), (kind == 32).then(|| name.into()));
+            let set = [(config.into(), value.into())].into();
+            let request = AlterConfigsRequest { topic, group, set, ..Default::default() };
+            let on_grpc = stage.grpc(1, Some(&bearer(&token))).call(rpc::configs::ALTER, request);
+            assert_eq!([on_kafka(&token, change), on_grpc.is_ok()], [is_allowed; 2], "{user}, {config}: {on_grpc:?}");
+        }
+    }
+
+    set_config(&stage, "highwater.admin.logins", Some("false")).unwrap();
+    let bob = stage.provider.token("bob", &[]);
+    wait_for("Kafka's rules hold again", DEADLINE, || changes.iter().all(|it| on_kafka(&bob, *it)).then_some(()));
+}
+
+#[test]
 fn a_limited_login_and_missing_keys_lead_to_no_false_result() {
     let stage = Stage::start("sign-on-results", 1);
     let (admin, nodes) = (stage.admin(), &stage.nodes);
@@ -286,15 +327,26 @@ fn a_limited_login_and_missing_keys_lead_to_no_false_result() {
         pat.fails(&format!("highwater {command}"), "role viewer");
     }
 
-    nodes.write("both.yaml", "topics: [{name: kept}, {name: secret}]");
+    let group = "groups: [{name: secret, configs: {share.auto.offset.reset: earliest}}]";
+    nodes.write("both.yaml", &format!("topics: [{{name: kept}}, {{name: secret}}]\n{group}"));
     nodes.write("one.yaml", "topics: [{name: kept}]");
     admin.ok("highwater apply -f both.yaml --name team");
     stage.allow("pat may act as operator\npat may not do anything with topic secret\npat may describe topic kept");
-    pat.ok("highwater apply -f one.yaml --name team");
-    assert!(
-        admin.run("highwater apply -f one.yaml --name team --prune --diff").stdout().contains("delete topic secret")
-    );
+    stage.allow("pat may not do anything with group secret");
+    for command in ["apply -f one.yaml --name team", "export"] {
+        let said = pat.ok(&format!("highwater {command} 2>&1"));
+        assert!(said.contains("ACLs hide") && !said.contains("name: secret"), "{said}");
+    }
+    let pruned = admin.run("highwater apply -f one.yaml --name team --prune --diff").stdout();
+    assert!(pruned.contains("delete topic secret") && pruned.contains("group secret"), "{pruned}");
     admin.ok("highwater acl why pat may read subject kept-value");
+
+    stage.allow("Group:interns may not read topic kept");
+    for (claims, is_noted) in [(json!({"roles": ["interns"]}), true), (json!({"groups": []}), false)] {
+        stage.kafka(1, &stage.provider.token_with(&claims));
+        let has_note = || admin.run("highwater doctor").stdout().contains("No token has had the claim");
+        wait_for("the doctor has judged the claim", DEADLINE, || (has_note() == is_noted).then_some(()));
+    }
 
     set_config(&stage, "sasl.oauthbearer.jwks.endpoint.url", Some(&format!("{}/none", stage.provider.url))).unwrap();
     let is_found = || admin.run("highwater doctor").stdout().contains("keys cannot be read").then_some(());
