@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `access` | ACLs as sentences and as messages |
 //! | `can_stop`, `vote`, `moves`, `losses` | decisions of a service, which a command makes itself for an older node |
+//! | `members` | the hashes by which a set of `apply` remembers objects |
 //! | `messages` | messages as maps of their fields, for templates and JSON |
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
 //! | `ranges` | ranges of offsets, as messages and in words |
@@ -16,6 +17,7 @@ pub mod access;
 pub mod caller_acls;
 pub mod can_stop;
 pub mod losses;
+pub mod members;
 pub mod messages;
 pub mod moves;
 pub mod ranges;

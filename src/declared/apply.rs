@@ -3,7 +3,6 @@
 use crate::calls::{Calls, SetRun};
 use crate::declaration::{Declaration, Owner};
 use crate::error::{Drift, Transient, transient};
-use crate::members;
 use crate::plan::planner::PlanOptions;
 use crate::plan::whole;
 use crate::read::documents;
@@ -12,6 +11,7 @@ use crate::state::ClusterState;
 use crate::step::{Phase, Plan, Step};
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
+use highwater_admin_api::members;
 use highwater_cli::cluster_access::ClusterAccess;
 use highwater_cli::output::{self, Format};
 use highwater_cli::progress::StepProgress;

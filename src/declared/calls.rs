@@ -2,10 +2,10 @@
 
 use crate::declaration::Declaration;
 use crate::error::{of_call, transient};
-use crate::members;
 use crate::state::ClusterState;
 use crate::step::{Action, Phase, Plan, Step};
 use futures::{StreamExt, stream};
+use highwater_admin_api::members;
 use highwater_cli::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX};
 use highwater_cli::progress::StepProgress;
 use highwater_cli::user::new_keys;

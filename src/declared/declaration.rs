@@ -14,8 +14,6 @@ use highwater_text::quoting::quote;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The setting of a subject or a context that is no field of its config.
-pub(crate) const MODE: &str = "mode";
 /// The files of older Kafka clusters often have these topic configs.
 const REMOVED_CONFIGS: [&str; 3] =
     ["message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"];

@@ -7,8 +7,7 @@
 //!                               └→ export ─→ writer
 //! ```
 //!
-//! `plan` is pure. `apply` is the main path, and reports success only once a new plan is empty. `members` has the
-//! hashes by which the cluster remembers what a set has declared.
+//! `plan` is pure. `apply` is the main path, and reports success only once a new plan is empty.
 
 #![allow(clippy::disallowed_methods, reason = "the command line stands outside a node")]
 
@@ -17,7 +16,6 @@ mod calls;
 pub mod declaration;
 pub mod error;
 pub mod export;
-mod members;
 mod plan;
 pub mod read;
 mod report;

@@ -1,7 +1,8 @@
 //! The objects that a cluster has, in the form of a declaration.
 
-use crate::declaration::{MODE, Owner};
+use crate::declaration::Owner;
 use highwater_admin_api::access::acl_message;
+use highwater_admin_api::members::{self, MODE};
 use highwater_config::schedule::target_in;
 use highwater_config::sign_on::GROUPS_CLAIM;
 use highwater_metadata::access::acl::Acl;
@@ -109,7 +110,9 @@ impl ClusterState {
     pub(crate) fn note_on_schedules(&self, is_selected: impl Fn(&str) -> bool) -> Option<String> {
         let unmatched = self.topics.iter().filter(|(name, topic)| {
             let target = target_in(|config| self.settings.get(&Owner::Topic(name.to_string()))?.get(config));
-            target.is_some_and(|it| self.topics.get(it).is_none_or(|target| target.partitions != topic.partitions))
+            // A missing target may only be hidden.
+            let found = target.map(|it| self.topics.get(it));
+            found.is_some_and(|it| it.map_or(!self.hides_objects, |target| target.partitions != topic.partitions))
         });
         let names = Vec::from_iter(unmatched.map(|(name, _)| name).filter(|name| is_selected(name)));
         (!names.is_empty()).then(|| {
@@ -117,6 +120,17 @@ impl ClusterState {
                 "the schedule of {} has no target with as many partitions, so an empty cluster would refuse it",
                 named("topic", &names)
             )
+        })
+    }
+
+    /// Returns the member that stands for a value; `None` for the config of a topic that does not exist.
+    pub(crate) fn member_of(&self, owner: &Owner, name: &str) -> Option<Member> {
+        Some(match owner {
+            Owner::Cluster => members::of_cluster_config(name),
+            Owner::Topic(topic) => members::of_topic_config(self.topics.get(topic)?.id, name),
+            Owner::Group(group) => members::of_group_config(group, name),
+            Owner::Scope(scope) => members::of_schema_setting(scope, name),
+            Owner::Quota(entity) => members::of_quota(entity, name),
         })
     }
 

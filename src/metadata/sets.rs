@@ -1,6 +1,6 @@
 //! The objects that each named set of `highwater apply` has declared, from feature level 6 on (decision 29).
 //!
-//! A member is the id of a topic, or a hash of another object's name. Only the command knows what the hashes stand for.
+//! A member is the id of a topic, or a hash of another object's name. `admin_api/members.rs` makes them.
 
 use crate::encoding::CodecError;
 use highwater_proto::metadata::{SetsSection, StoredSet};

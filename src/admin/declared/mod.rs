@@ -1,7 +1,7 @@
 //! The service `Declared`, with which `highwater apply` and `export` read and change many objects at once.
 //!
 //! ```text
-//! service ─┬→ state: all objects of one image
+//! service ─┬→ state: all objects of one image; visible: those that the caller may see
 //!          ├→ verify ─→ the controller's validation; losses and risks; a registry that only this call sees
 //!          └→ apply ─→ one intent for a batch of topics, configs, ACLs or quotas; the other services for the rest
 //! ```
@@ -12,3 +12,4 @@ mod risks;
 pub(crate) mod service;
 mod state;
 mod verify;
+mod visible;

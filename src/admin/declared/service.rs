@@ -1,23 +1,20 @@
 //! Answers the calls.
 
-use super::{apply, state, verify};
+use super::{apply, state, verify, visible};
 use crate::losses::finder::Finder;
 use crate::routing;
 use crate::schemas::access;
 use crate::schemas::service::plan_settings;
 use highwater_admin_api::caller_acls::CallerAcls;
 use highwater_admin_api::role::CallerRole;
-use highwater_admin_api::role::Role;
 use highwater_admin_context::audit_notes::NotedLosses;
 use highwater_admin_context::errors::{self, Reply};
 use highwater_metadata::access::acl::Operation;
-use highwater_metadata::image::Image;
 use highwater_metadata::sets::{MEMBERS_PER_CHANGE, SetChange, unpack};
 use highwater_proto::admin::declared_change::Kind;
 use highwater_proto::admin::declared_server::Declared;
 use highwater_proto::admin::*;
 use highwater_registry::names::{context_of, qualified};
-use highwater_security::acl::resource::Resource;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -30,11 +27,9 @@ impl Declared for DeclaredService {
     async fn describe(&self, request: Request<DescribeDeclaredRequest>) -> Reply<DescribeDeclaredResponse> {
         let mut described = state::describe(&self.0.parts, CallerRole::of(&request)).await?;
         let acls = CallerAcls::of(&request);
-        let count = described.topics.len() + described.groups.len();
-        described.topics.retain(|topic| is_shown(&acls, Resource::Topic(&topic.name)));
-        described.groups.retain(|group| is_shown(&acls, Resource::Group(&group.name)));
-        described.hides_objects = described.topics.len() + described.groups.len() < count
-            || (acls.is_limited() && hides_subjects(&acls, &self.0.parts.image()));
+        if acls.is_limited() {
+            visible::limit(&acls, &self.0.parts.registry.view(), &mut described);
+        }
         Ok(Response::new(described))
     }
 
@@ -96,13 +91,4 @@ impl DeclaredService {
         }
         Ok(())
     }
-}
-
-fn is_shown(acls: &CallerAcls, resource: Resource<'_>) -> bool {
-    acls.sees(resource) && acls.allows(Operation::DescribeConfigs, resource, Some(Role::Viewer))
-}
-
-fn hides_subjects(acls: &CallerAcls, image: &Image) -> bool {
-    let (access, schemas) = (access::of(acls), &image.schemas);
-    !(schemas.subjects.keys().all(|name| access.lists(name)) && schemas.settings.keys().all(|name| access.lists(name)))
 }

@@ -1,9 +1,9 @@
 //! Plans the changes of ACLs and users.
 
 use super::planner::Planner;
-use crate::members;
 use crate::step::{Phase, Step, Verb};
 use highwater_admin_api::access::{acl_message, sentence};
+use highwater_admin_api::members;
 use highwater_config::sasl::{BEARER_AUDIENCE, BEARER_ISSUER, BEARER_USER_CLAIM, JWKS_URL};
 use highwater_config::sign_on::{ADMIN_LOGINS, CLIENT_ID, GROUPS_CLAIM, GROUPS_REQUIRED, SCOPES};
 use highwater_metadata::access::acl::{Acl, Permission};

@@ -2,8 +2,8 @@
 
 use super::planner::Planner;
 use crate::declaration::Owner;
-use crate::members;
 use crate::step::{Phase, Step, Verb};
+use highwater_admin_api::members;
 use highwater_proto::admin::DeleteSubjectRequest;
 use highwater_proto::admin::declared_change::Kind;
 use highwater_registry::names::{context_of, qualified};

@@ -3,10 +3,10 @@
 use super::planner::PlanOptions;
 use super::whole::make;
 use crate::declaration::Owner;
-use crate::members;
 use crate::read::tests::declared;
 use crate::state::{ClusterState, StoredSet, StoredTopic};
 use crate::step::Plan;
+use highwater_admin_api::members;
 use highwater_metadata::sets::Member;
 use highwater_proto::admin::ScramKeys;
 
@@ -195,7 +195,7 @@ fn the_hashes_of_members_never_change() {
     let values =
         state.settings.iter().flat_map(|(owner, all)| all.keys().map(move |name| (owner.clone(), name.as_str())));
     let values = values.chain([(Owner::Scope("s".into()), "mode")]);
-    let values = values.filter_map(|(owner, name)| members::of_value(&state, &owner, name));
+    let values = values.filter_map(|(owner, name)| state.member_of(&owner, name));
     let others = state.acls.iter().map(members::of_acl).chain([members::of_user("bob"), members::of_subject("s")]);
     let beginnings = Vec::from_iter(values.chain(others).map(|member| member.to_string()[..8].to_string()));
     assert_eq!(beginnings.join(" "), "a515b93c 2a1a6e73 d88b3379 69477d99 c949a6dc 3b4a078a 9c98ed86 7613dd17");

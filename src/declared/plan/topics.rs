@@ -2,9 +2,9 @@
 
 use super::planner::Planner;
 use crate::declaration::{Owner, Topic};
-use crate::members;
 use crate::state::StoredTopic;
 use crate::step::{Action, Phase, Step, Verb};
+use highwater_admin_api::members;
 use highwater_config::schedule::target_in;
 use highwater_proto::admin::declared_change::Kind;
 use highwater_proto::admin::*;

@@ -2,10 +2,10 @@
 //! somebody has set by hand stays.
 
 use super::planner::Planner;
-use crate::declaration::{MODE, Owner, quota_entity};
+use crate::declaration::{Owner, quota_entity};
 use crate::error::Place;
-use crate::members;
 use crate::step::{Phase, Step, Verb};
+use highwater_admin_api::members::MODE;
 use highwater_config::definition::Change;
 use highwater_config::dynamic::change_of;
 use highwater_config::topic::{PROTECTED, is_retention_config};
@@ -84,7 +84,7 @@ fn differences<'a>(planner: &mut Planner<'a>, owner: &Owner) -> Vec<Difference<'
     let (state, mut all) = (planner.state, Vec::new());
     let (wanted, stored) = (planner.declared.settings.get(owner).map(|it| &it.values), state.settings.get(owner));
     for (name, (place, new)) in wanted.into_iter().flatten() {
-        planner.kept.extend(members::of_value(state, owner, name));
+        planner.kept.extend(state.member_of(owner, name));
         let old = stored.and_then(|stored| stored.get(name));
         if old != Some(new) {
             all.push(Difference { name, old: old.map(String::as_str), new: Some(new), place: Some(place) });
@@ -92,7 +92,7 @@ fn differences<'a>(planner: &mut Planner<'a>, owner: &Owner) -> Vec<Difference<'
     }
     for (name, old) in stored.into_iter().flatten().filter(|(name, _)| wanted.is_none_or(|it| !it.contains_key(*name)))
     {
-        if members::of_value(state, owner, name).is_some_and(|it| planner.prunes(it, || format!("{name} of {owner}"))) {
+        if state.member_of(owner, name).is_some_and(|it| planner.prunes(it, || format!("{name} of {owner}"))) {
             all.push(Difference { name, old: Some(old), new: None, place: None });
         }
     }
@@ -114,7 +114,7 @@ fn push<'a>(
             Some(value) => format!("{:.200}", value.trim_matches('"')),
         };
         step.details.push(format!("{name} {} → {}", shown(old), shown(new)));
-        let member = members::of_value(planner.state, owner, name);
+        let member = planner.state.member_of(owner, name);
         step.pruned.extend(member.filter(|_| new.is_none()));
         if let Some(other) = member.and_then(|member| planner.other_set(member)).filter(|_| old.is_some()) {
             planner.contested.push(format!("{name} of {owner} (set {other})"));

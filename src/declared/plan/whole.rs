@@ -23,11 +23,7 @@ pub(crate) fn make(declared: &Declaration, state: &ClusterState, options: PlanOp
     if let Some(name) = options.set {
         let none = Default::default();
         let stored = &state.sets.get(name).unwrap_or(&none).members;
-        plan.claimed = &kept - stored;
-        // A member that was not found may only be hidden.
-        if !state.hides_objects {
-            plan.released = stored - &kept;
-        }
+        (plan.claimed, plan.released) = (&kept - stored, stored - &kept);
     }
     let has = |phase| plan.steps.iter().any(|step| step.phase == phase);
     let joining = Vec::from_iter(state.topics.iter().filter(|(_, it)| plan.claimed.contains(&it.id)).map(|it| it.0));

@@ -2,8 +2,9 @@
 
 use super::node::Node;
 use super::reader::Reader;
-use crate::declaration::{MODE, Owner};
+use crate::declaration::Owner;
 use crate::error::{Mistake, Place};
+use highwater_admin_api::members::MODE;
 use highwater_cli::options;
 use highwater_cli::schema::register::guess_format;
 use highwater_proto::admin::{SchemaReference, SchemaVersion};
