@@ -29,7 +29,8 @@ pub(crate) async fn check_dead_letters(
     let own = image.configs.own_of_group(group);
     let after = |name: &str| given(name).or_else(|| own(name).filter(|_| !unset.iter().any(|it| it == name)));
     // The group may read further topics later. So copies need the grant with which the Kafka port allows them too.
-    if after(copy_config).filter(is_on).is_some() {
+    let has_copies = after(copy_config).filter(is_on).is_some();
+    if has_copies {
         acls.require(AlterConfigs, Resource::Group(group), None)?;
         if acls.permissions().is_some_and(|own| own.is_denied_some_topic()) {
             return Err(Status::permission_denied(format!(
@@ -45,6 +46,12 @@ pub(crate) async fn check_dead_letters(
         _ => None,
     });
     let sources = BTreeSet::from_iter(described.iter().map(|row| &row.topic).chain(subscribed.flatten()));
+    if has_copies && sources.is_empty() && acls.permissions().is_some_and(|own| !own.is_granted_all_topics()) {
+        return Err(Status::permission_denied(format!(
+            "group '{group}' reads no topic yet, so copies of its dead records need an ACL to read all topics; start \
+             one of its consumers first"
+        )));
+    }
     let target = after(topic_config).filter(|target| !target.is_empty());
     for (operation, topic) in sources.into_iter().map(|it| (Read, it.as_str())).chain(target.map(|it| (Write, it))) {
         acls.require(operation, Resource::Topic(topic), None).map_err(|refusal| match acls.sees_topic(topic) {

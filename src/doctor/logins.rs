@@ -9,9 +9,11 @@ use highwater_config::sign_on::{ADMIN_LOGINS, CLIENT_ID, CLIENT_SECRET, GROUPS_C
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::encoding::digest;
 use highwater_metadata::image::Image;
-use highwater_proto::admin::LoginFacts;
+use highwater_proto::admin::{ClaimCounts, LoginFacts};
 use highwater_security::oidc::settings::SignOnSettings;
+use highwater_security::sasl::issuer;
 use highwater_security::sasl::rules::{LoginRules, configs_in_force};
+use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) fn facts(node: &NodeConfig, image: &Image, rules: &LoginRules) -> LoginFacts {
     let (file, configs) = (&node.kafka, configs_in_force(&node.kafka, image));
@@ -36,9 +38,13 @@ pub(crate) fn facts(node: &NodeConfig, image: &Image, rules: &LoginRules) -> Log
         has_logins_in_file: file.get(ADMIN_LOGINS),
         problems,
         checks: checks.collect(),
-        has_seen_groups: rules.issuer.as_ref().is_some_and(|issuer| issuer.has_seen_groups()),
-        logins_without_claim: rules.issuer.as_ref().map_or(0, |issuer| issuer.logins_without_claim()),
+        token_logins: rules.issuer.as_ref().map(|issuer| counts(&issuer.of_tokens)),
+        sign_ons: rules.issuer.as_ref().map(|issuer| counts(&issuer.of_sign_ons)),
     }
+}
+
+fn counts(live: &issuer::ClaimCounts) -> ClaimCounts {
+    ClaimCounts { with_claim: live.with_claim.load(Relaxed), without_claim: live.without_claim.load(Relaxed) }
 }
 
 fn session_secret(file: &BrokerConfigs) -> &str {

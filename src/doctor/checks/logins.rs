@@ -6,13 +6,18 @@ use highwater_config::sign_on::{ADMIN_LOGINS, GROUPS_CLAIM};
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::levels::{FINALIZE_COMMAND, Feature};
 use highwater_proto::admin::Severity::{Note, Warning};
-use highwater_proto::admin::{Finding, LoginFacts};
+use highwater_proto::admin::{ClaimCounts, Finding, LoginFacts};
 use highwater_text::words::{counted, joined, named};
 use std::collections::BTreeMap;
 
 pub(crate) fn logins(facts: &Facts) -> Vec<Finding> {
     let nodes = Vec::from_iter(facts.of_nodes().filter_map(|node| Some((node.node, node.logins.as_ref()?))));
-    let first = [idle_denials(facts, &nodes), unseen_claim(facts, &nodes), waiting_settings(facts, &nodes)];
+    let first = [
+        idle_denials(facts, &nodes),
+        unseen_claim(facts, "access token", nodes.iter().filter_map(|(_, it)| it.token_logins)),
+        unseen_claim(facts, "sign-on to the console", nodes.iter().filter_map(|(_, it)| it.sign_ons)),
+        waiting_settings(facts, &nodes),
+    ];
     first.into_iter().flatten().chain(unusable(&nodes)).chain(differences(&nodes)).collect()
 }
 
@@ -43,14 +48,13 @@ fn idle_denials(facts: &Facts, nodes: &[(i32, &LoginFacts)]) -> Option<Finding> 
 }
 
 /// Only a note, because the tokens of services often lack the claim, and no person may have logged in yet.
-fn unseen_claim(facts: &Facts, nodes: &[(i32, &LoginFacts)]) -> Option<Finding> {
-    let without = nodes.iter().fold(0, |sum: u64, (_, it)| sum.saturating_add(it.logins_without_claim));
-    let is_unseen = without > 0 && !nodes.iter().any(|(_, it)| it.has_seen_groups);
+fn unseen_claim(facts: &Facts, noun: &str, counts: impl Iterator<Item = ClaimCounts> + Clone) -> Option<Finding> {
+    let without = counts.clone().fold(0, |sum: u64, it| sum.saturating_add(it.without_claim));
+    let is_unseen = without > 0 && counts.into_iter().all(|it| it.with_claim == 0);
     (is_unseen && !group_acls::denials(&facts.image.access).is_empty()).then(|| {
-        let logins = counted(without, "login");
-        Finding::new(Note, format!("No token has had the claim that {GROUPS_CLAIM} names, in {logins}."))
-            .because("If the name is wrong, nobody has groups, and no denial of a group counts.")
-            .mend("Sign on as a member of a group, and check that `highwater whoami` shows it.")
+        Finding::new(Note, format!("No {noun} has had the claim that {GROUPS_CLAIM} names; {without} lacked it."))
+            .because("If the name is wrong, or a client at the issuer does not send it, no denial of a group counts.")
+            .mend("As a member of a group, check that the console and `highwater whoami` both show the group.")
     })
 }
 

@@ -12,8 +12,10 @@ use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_metadata::access::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
 use highwater_metadata::group_change::GroupMember;
 use highwater_registry::names::topic_of;
+use highwater_security::acl::permissions::Permissions;
 use highwater_security::acl::resource::Resource;
 use kafka_protocol::messages::*;
+use std::collections::BTreeSet;
 
 /// Configs of brokers and loggers belong to the cluster, and so do those of unknown types.
 fn resource(resource_type: i8, name: &str) -> Resource<'_> {
@@ -55,15 +57,19 @@ fn refuse_denied_copies(
     // The group may read further topics later, and a deletion makes it forget the present ones.
     let has_copies =
         config == DEAD_LETTER_COPY.name() || DEAD_LETTER_COPY.stored_or_default(image.configs.own_of_group(name));
-    if has_copies && rights.permissions.as_ref().is_some_and(|own| own.is_denied_some_topic()) {
+    let members = image.groups.groups.get(name).into_iter().flat_map(|group| group.members.values());
+    let subscribed = members.filter_map(|member| match &**member {
+        GroupMember::Share(member) => Some(&member.subscribed_topics),
+        _ => None,
+    });
+    let sources = BTreeSet::from_iter(subscribed.flatten());
+    let needs_all = sources.is_empty() && rights.copies_need_grants();
+    let falls_short = |own: &Permissions| own.is_denied_some_topic() || (needs_all && !own.is_granted_all_topics());
+    if has_copies && rights.permissions.as_deref().is_some_and(falls_short) {
         rights.report_denial(AlterConfigs, resource);
         return Err(Code::GroupAuthorizationFailed);
     }
-    for member in image.groups.groups.get(name).into_iter().flat_map(|group| group.members.values()) {
-        if let GroupMember::Share(member) = &**member {
-            member.subscribed_topics.iter().try_for_each(|it| rights.require_source(Resource::Topic(it)))?;
-        }
-    }
+    sources.into_iter().try_for_each(|it| rights.require_source(Resource::Topic(it)))?;
     let named = value.filter(|_| config == DEAD_LETTER_TOPIC.name()).map(|target| target.trim().to_string());
     let target = named.or_else(|| DEAD_LETTER_TOPIC.stored(image.configs.own_of_group(name)));
     if let Some(target) = target.filter(|target| !target.is_empty() && rights.copies_need_grants()) {

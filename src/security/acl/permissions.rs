@@ -132,6 +132,11 @@ impl Permissions {
         self.own_acls().any(denies_records)
     }
 
+    /// Whether an ACL for all topics grants their records. No ACL has the empty name.
+    pub fn is_granted_all_topics(&self) -> bool {
+        matches!(self.decision(Operation::Read, Resource::Topic("")), Decision::Granted(..))
+    }
+
     /// Returns all ACLs that apply to this client. It visits every pattern.
     pub fn own_acls(&self) -> impl Iterator<Item = (&ResourcePattern, &AclEntry)> {
         self.acls.iter().flat_map(|(pattern, entries)| self.own_entries(entries).map(move |entry| (pattern, entry)))

@@ -88,6 +88,7 @@ impl SignOn {
         if lists.is_empty() && of_access.is_none() {
             lists.extend(self.groups_of_user_info(&setup, &tokens, &of_id, from).await?);
         }
+        issuer.of_sign_ons.count(!lists.is_empty());
         if lists.is_empty() {
             lists.push(issuer.groups_without_claim()?);
         }

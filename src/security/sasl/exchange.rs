@@ -155,7 +155,9 @@ async fn verify_bearer(logins: &Logins, client: IpAddr, message: &[u8]) -> Resul
     if rules.configs.get(ADMIN_LOGINS) && issuer.has_disowned_name(&claims) {
         return Err(Refusal::of_token(UNVERIFIED_NAME));
     }
-    let groups = issuer.groups(&claims)?.map_or_else(|| issuer.groups_without_claim(), Ok)?;
+    let groups = issuer.groups(&claims)?;
+    issuer.of_tokens.count(groups.is_some());
+    let groups = groups.map_or_else(|| issuer.groups_without_claim(), Ok)?;
     let identity = Identity::member(Principal::user(user), groups);
     let (expiry_ms, has_unverified_name) = (issuer.expiry_ms(&claims), issuer.has_unverified_name(&claims));
     let basis = Basis::Bearer { expiry_ms, issuer, has_unverified_name };

@@ -36,8 +36,22 @@ pub struct IssuerRules {
     groups_claim: String,
     requires_groups: bool,
     is_replaced: AtomicBool,
-    has_seen_groups: AtomicBool,
-    logins_without_claim: AtomicU64,
+    /// Each has its own client at the issuer, and so its own claims.
+    pub of_tokens: ClaimCounts,
+    pub of_sign_ons: ClaimCounts,
+}
+
+/// Counts the logins with and without the claim for groups. A claim that no login has may be mistyped.
+#[derive(Default)]
+pub struct ClaimCounts {
+    pub with_claim: AtomicU64,
+    pub without_claim: AtomicU64,
+}
+
+impl ClaimCounts {
+    pub(crate) fn count(&self, has_claim: bool) {
+        if has_claim { &self.with_claim } else { &self.without_claim }.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 /// The claims of a token whose signature, issuer, audience and times are right.
@@ -80,8 +94,8 @@ impl IssuerRules {
             groups_claim: configs.get(GROUPS_CLAIM),
             requires_groups: requires_groups(configs),
             is_replaced: AtomicBool::new(false),
-            has_seen_groups: AtomicBool::new(false),
-            logins_without_claim: AtomicU64::new(0),
+            of_tokens: ClaimCounts::default(),
+            of_sign_ons: ClaimCounts::default(),
         }
     }
 
@@ -93,15 +107,6 @@ impl IssuerRules {
     /// Whether no token can pass, because the issuer's keys could never be read.
     pub fn lacks_keys(&self) -> bool {
         self.keys.are_missing()
-    }
-
-    /// Whether a token has had the claim for groups. A claim that no token has may be mistyped.
-    pub fn has_seen_groups(&self) -> bool {
-        self.has_seen_groups.load(Ordering::Relaxed)
-    }
-
-    pub fn logins_without_claim(&self) -> u64 {
-        self.logins_without_claim.load(Ordering::Relaxed)
     }
 
     pub fn is_replaced(&self) -> bool {
@@ -157,14 +162,11 @@ impl IssuerRules {
 
     /// Returns `None` if the claim is missing.
     pub(crate) fn groups(&self, Claims(claims): &Claims) -> Result<Option<Groups>, Refusal> {
-        let groups = groups_in(claims, &self.groups_claim)?;
-        self.has_seen_groups.fetch_or(groups.is_some(), Ordering::Relaxed);
-        Ok(groups)
+        groups_in(claims, &self.groups_claim)
     }
 
     /// Returns the groups of a login whose tokens lack the claim.
     pub(crate) fn groups_without_claim(&self) -> Result<Groups, Refusal> {
-        self.logins_without_claim.fetch_add(1, Ordering::Relaxed);
         let claim = &self.groups_claim;
         let refuse =
             || Refusal::of_token(format!("it lacks the claim {claim}; check its scopes, or see {GROUPS_REQUIRED}"));

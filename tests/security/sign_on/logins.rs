@@ -282,7 +282,8 @@ fn copies_need_the_same_grants_on_both_ports() {
         highwater topic create later --config highwater.schedule.target=now");
     stage.allow("everyone may alter-configs all topics\neveryone may alter-configs all groups");
     stage.allow("everyone may describe all topics\neveryone may write topic now");
-    stage.allow("ann may read topic later\nann may write topic dlq.work");
+    stage.allow("ann may read all topics\nann may write topic dlq.work");
+    stage.allow("eve may read topic later\neve may write topic dlq.work");
     let changes = [
         (2, "later", "highwater.schedule.target", "now"),
         (2, "dlq.work", "errors.deadletterqueue.group.enable", "true"),
@@ -297,7 +298,8 @@ fn copies_need_the_same_grants_on_both_ports() {
         stage.kafka(1, token).call(1, &request).responses[0].error_code == 0
     };
     for change @ (kind, name, config, value) in changes {
-        for (user, is_allowed) in [("bob", false), ("ann", true)] {
+        // The group has no members, so it could come to read any topic.
+        for (user, is_allowed) in [("bob", false), ("eve", !config.contains("copy")), ("ann", true)] {
             let token = stage.provider.token(user, &[]);
             let (topic, group) = ((kind == 2).then(|| name.into()), (kind == 32).then(|| name.into()));
             let set = [(config.into(), value.into())].into();
@@ -327,24 +329,35 @@ fn a_limited_login_and_missing_keys_lead_to_no_false_result() {
         pat.fails(&format!("highwater {command}"), "role viewer");
     }
 
-    let group = "groups: [{name: secret, configs: {share.auto.offset.reset: earliest}}]";
-    nodes.write("both.yaml", &format!("topics: [{{name: kept}}, {{name: secret}}]\n{group}"));
+    let both = [
+        "topics: [{name: kept}, {name: secret}, {name: shared}]",
+        "groups: [{name: secret, configs: {share.auto.offset.reset: earliest}}]",
+        "schemas: [{subject: secret-value, compatibility: FULL}]",
+    ];
+    nodes.write("both.yaml", &both.join("\n"));
+    nodes.write("shared.yaml", "topics: [{name: shared}]");
     nodes.write("one.yaml", "topics: [{name: kept}]");
-    admin.ok("highwater apply -f both.yaml --name team");
+    admin.ok("highwater apply -f both.yaml --name team; highwater apply -f shared.yaml --name other");
     stage.allow("pat may act as operator\npat may not do anything with topic secret\npat may describe topic kept");
     stage.allow("pat may not do anything with group secret");
-    for command in ["apply -f one.yaml --name team", "export"] {
+    for command in ["apply -f one.yaml --name team --prune", "export"] {
         let said = pat.ok(&format!("highwater {command} 2>&1"));
         assert!(said.contains("ACLs hide") && !said.contains("name: secret"), "{said}");
     }
     let pruned = admin.run("highwater apply -f one.yaml --name team --prune --diff").stdout();
-    assert!(pruned.contains("delete topic secret") && pruned.contains("group secret"), "{pruned}");
+    for hidden in ["delete topic secret", "group secret", "secret-value"] {
+        assert!(pruned.contains(hidden), "{hidden} stays in its set: {pruned}");
+    }
+    let pruned = admin.run("highwater apply -f one.yaml --name other --prune --diff").stdout();
+    assert!(pruned.contains("delete topic shared"), "the first set has released it: {pruned}");
     admin.ok("highwater acl why pat may read subject kept-value");
 
     stage.allow("Group:interns may not read topic kept");
+    // The console's client sends the claim, which says nothing about the other clients.
+    stage.signed_on("ann", &["interns"]);
     for (claims, is_noted) in [(json!({"roles": ["interns"]}), true), (json!({"groups": []}), false)] {
         stage.kafka(1, &stage.provider.token_with(&claims));
-        let has_note = || admin.run("highwater doctor").stdout().contains("No token has had the claim");
+        let has_note = || admin.run("highwater doctor").stdout().contains("No access token has had the claim");
         wait_for("the doctor has judged the claim", DEADLINE, || (has_note() == is_noted).then_some(()));
     }
 
