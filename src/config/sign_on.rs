@@ -20,7 +20,7 @@ configs! {
     CLIENT_ID: String = define("highwater.oidc.client.id", "", TEXT).changes(ByAdministrator);
     /// The secret of the console's client, if the issuer demands one.
     CLIENT_SECRET: String = define("highwater.oidc.client.secret", "", SECRET);
-    /// The address under which people open the console, such as https://kafka.example. The issuer sends them back to
+    /// The address under which people open the console, such as `https://kafka.example`. The issuer sends them back to
     /// /console/callback below it. If empty, they return to the host and port that they came from.
     CONSOLE_URL: String = define("highwater.oidc.console.url", "", TEXT).changes(ByAdministrator);
     /// The claim of a token that lists the user's groups, as a JSON pointer such as /groups. Without it, ACLs for
