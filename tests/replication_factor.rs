@@ -31,7 +31,9 @@ fn assert_refused(finished: &Finished, words: &str) {
 
 #[test]
 fn the_factor_changes_evenly_with_the_fewest_moves_and_keeps_a_whole_copy() {
-    let cluster = Cluster::start_in("factor", 4, &["highwater.balance.enable=false"], &["a", "b"]);
+    // On a busy machine a broker may count as slow, and the plan would then avoid it.
+    let settings = ["highwater.balance.enable=false", "highwater.slow.follower.enable=false"];
+    let cluster = Cluster::start_in("factor", 4, &settings, &["a", "b"]);
     cluster.create_topic("t", 12, 1, &[]);
     let mut load = Load::start(&cluster.bootstrap(), "t", 12);
     load.wait_acked(200, DEADLINE);
