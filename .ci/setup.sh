@@ -65,7 +65,7 @@ build_chaos() {
   ln "$CARGO_TARGET_DIR"/debug/{highwater,chaos,libpowercut_shim.so} "$logs"
 }
 
-# The simulator needs the broker's crates with another feature. Its tests bring the libraries' usual features.
+# The simulator's tests bring the libraries' usual features, so it shares all crates with the broker.
 build_simulator() { cargo build --locked -p highwater-simulation --bins --tests; }
 
 simulate() { nice -n 19 "$CARGO_TARGET_DIR/debug/simulate" "$@"; }

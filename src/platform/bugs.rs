@@ -1,6 +1,6 @@
-//! Deliberate bugs, which prove that the chaos program and the simulator catch them. In a binary built without the
-//! features `chaos-bugs` and `simulation`, [`is`] is the constant false, and the code that depends on it is not compiled
-//! in.
+//! Deliberate bugs, which prove that the chaos program and the simulator catch them. Without the feature
+//! `chaos-bugs`, only a simulator can choose one. In a release build [`is`] is then the constant false, and the code
+//! that depends on it is not compiled in.
 
 /// The bugs that the variable `HIGHWATER_CHAOS_BUG` can choose, one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub enum Bug {
 }
 
 /// The bugs with their names.
-#[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
+#[cfg(any(feature = "chaos-bugs", debug_assertions))]
 pub const NAMES: [(&str, Bug); 20] = [
     ("ack-before-isr", Bug::AckBeforeIsr),
     ("no-truncation", Bug::NoTruncation),
@@ -78,16 +78,16 @@ pub const NAMES: [(&str, Bug); 20] = [
 pub const ARE_BUILT_IN: bool = cfg!(feature = "chaos-bugs");
 
 /// Whether this process has that bug.
-#[cfg(not(any(feature = "chaos-bugs", feature = "simulation")))]
+#[cfg(not(any(feature = "chaos-bugs", debug_assertions)))]
 pub const fn is(_: Bug) -> bool {
     false
 }
 
-#[cfg(not(any(feature = "chaos-bugs", feature = "simulation")))]
-const _: () = assert!(!is(Bug::AckBeforeIsr), "a build without the feature chaos-bugs has no deliberate bugs");
+#[cfg(not(any(feature = "chaos-bugs", debug_assertions)))]
+const _: () = assert!(!is(Bug::AckBeforeIsr), "a release without the feature chaos-bugs has no deliberate bugs");
 
 /// Whether this process has that bug.
-#[cfg(any(feature = "chaos-bugs", feature = "simulation"))]
+#[cfg(any(feature = "chaos-bugs", debug_assertions))]
 pub fn is(bug: Bug) -> bool {
     crate::simulated::if_simulated!(|simulator| simulator.bug().is_some_and(|name| NAMES.contains(&(name, bug))));
     #[cfg(feature = "chaos-bugs")]

@@ -28,7 +28,7 @@ pub use self::system::{Entry, PathKind};
 
 use self::error::open_failure;
 use self::kernel::system;
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 use self::system::{Descriptor, FileSystem};
 use self::system::{Opening, SyncExtent};
 use crate::os::{Os, OsCalls};

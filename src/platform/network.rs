@@ -1,8 +1,8 @@
 //! Sockets: listening and dialling.
 
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub use crate::simulated::sockets::{TcpListener, TcpStream};
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 pub use tokio::net::{TcpListener, TcpStream};
 
 use super::os::{Os, OsCalls};
@@ -41,7 +41,7 @@ pub async fn try_binding(address: &str) -> io::Result<()> {
 }
 
 fn lengthen_backlog(listener: &TcpListener) {
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     let TcpListener::Real(listener) = listener else { return };
     // A kernel that refuses this keeps tokio's 128.
     let _ = socket2::SockRef::from(listener).listen(BACKLOG);
@@ -111,7 +111,7 @@ pub async fn dial_address(address: SocketAddr, timeout: Duration) -> io::Result<
 /// Bounds the bytes that the kernel keeps for a stalled connection. Bytes in flight do not count as unsent, so that
 /// bound does not slow a long link. The kernel tunes the receive buffer itself unless it is given a size.
 pub fn limit_buffers(stream: &TcpStream, unsent_bytes: usize, receive_bytes: Option<usize>) -> io::Result<()> {
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     let TcpStream::Real(stream) = stream else { return Ok(()) };
     let socket = socket2::SockRef::from(stream);
     Os::limit_unsent(&socket, u32::try_from(unsent_bytes).unwrap_or(u32::MAX))?;
@@ -120,7 +120,7 @@ pub fn limit_buffers(stream: &TcpStream, unsent_bytes: usize, receive_bytes: Opt
 
 /// Makes the close of this socket discard its unsent bytes. The kernel would otherwise keep them for minutes.
 pub(crate) fn discard_unsent(stream: &TcpStream) {
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     let TcpStream::Real(stream) = stream else { return };
     // A socket that refuses this is broken, and holds nothing.
     let _ = socket2::SockRef::from(stream).set_linger(Some(Duration::ZERO));

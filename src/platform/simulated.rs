@@ -1,14 +1,15 @@
 //! The seam at which the simulator in `tests/simulation` takes the place of the machine.
 //!
-//! Other crates use the five functions of this file and [`per_process!`](crate::per_process). Without the feature
-//! `simulation` they are constants, so no code that depends on them is compiled in. The simulator implements the traits
-//! in `seam`, and replaces the clocks and the random numbers of the C library itself.
+//! Other crates use the five functions of this file and [`per_process!`](crate::per_process). In a release build
+//! they are constants, so no code that depends on them is compiled in. Every debug build has the seam, so that the
+//! simulator needs no second build of the broker. The simulator implements the traits in `seam`, and replaces the
+//! clocks and the random numbers of the C library itself.
 
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub mod per_process;
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub mod seam;
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub(crate) mod sockets;
 
 use std::any::Any;
@@ -16,7 +17,7 @@ use std::any::Any;
 /// In a simulation, returns from the calling function with a result that the simulator gives.
 macro_rules! if_simulated {
     (|$simulator:pat_param| $result:expr) => {
-        #[cfg(feature = "simulation")]
+        #[cfg(debug_assertions)]
         if let Some($simulator) = $crate::simulated::seam::simulator() {
             return $result;
         }
@@ -58,7 +59,7 @@ pub fn let_others_run() {
 }
 
 /// Declares a static of which each simulated process has its own. Use it where the value changes what a node does.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 #[macro_export]
 macro_rules! per_process {
     (static $name:ident: $type:ty = $value:expr;) => {
@@ -67,7 +68,7 @@ macro_rules! per_process {
 }
 
 /// Declares a static of which each simulated process has its own. Use it where the value changes what a node does.
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 #[macro_export]
 macro_rules! per_process {
     (static $name:ident: $type:ty = $value:expr;) => {

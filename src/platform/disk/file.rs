@@ -4,7 +4,7 @@ use super::error::{is_unreadable, open_failure};
 #[cfg(debug_assertions)]
 use super::faults;
 use super::kernel::{Open, system};
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 use super::system::{Descriptor, FileSystem};
 use super::system::{Opening, SyncExtent};
 use std::io::{self, IoSlice};

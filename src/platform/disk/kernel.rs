@@ -10,17 +10,17 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// An open file. A build that cannot simulate calls the kernel directly.
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 pub(super) type Open = KernelFile;
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub(super) type Open = Box<dyn Descriptor>;
 
-#[cfg(not(feature = "simulation"))]
+#[cfg(not(debug_assertions))]
 pub(super) fn system() -> &'static impl FileSystem<Open> {
     &Kernel
 }
 
-#[cfg(feature = "simulation")]
+#[cfg(debug_assertions)]
 pub(super) fn system() -> &'static dyn FileSystem {
     crate::simulated::if_simulated!(|simulator| simulator.file_system());
     &Kernel
@@ -40,7 +40,7 @@ impl FileSystem<Open> for Kernel {
             Opening::OrCreate => to_write(true)?,
             Opening::IfCached => Os::open_cached(path)?,
         });
-        #[cfg(feature = "simulation")]
+        #[cfg(debug_assertions)]
         let file = Box::new(file);
         Ok(file)
     }

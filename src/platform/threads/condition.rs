@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct Condition {
     #[allow(clippy::disallowed_types, reason = "only this module may use it")]
     real: Condvar,
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     simulated: tokio::sync::Notify,
 }
 
@@ -43,7 +43,7 @@ impl Condition {
         self.real.notify_all();
     }
 
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     fn simulate_wait<T>(
         &self,
         state: &mut MutexGuard<'_, T>,

@@ -65,7 +65,7 @@ pub struct WorkerHandle(Thread);
 enum Thread {
     Real(JoinHandle<()>),
     /// The thread's number, and a channel that closes at its end.
-    #[cfg(feature = "simulation")]
+    #[cfg(debug_assertions)]
     Simulated(usize, tokio::sync::oneshot::Receiver<()>),
 }
 
@@ -76,7 +76,7 @@ impl WorkerHandle {
             Thread::Real(thread) if thread.thread().id() == thread::current().id() => {}
             // A panic aborts the process, so a join cannot fail.
             Thread::Real(thread) => drop(thread.join()),
-            #[cfg(feature = "simulation")]
+            #[cfg(debug_assertions)]
             Thread::Simulated(number, ended) => {
                 if simulated::seam::simulator().is_some_and(|simulator| simulator.thread_number() != Some(number)) {
                     simulated::seam::block_on(ended, None);
