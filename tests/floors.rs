@@ -2,7 +2,7 @@
 //! Inside a crate, no files import each other in a circle. Two more rules about the source are checked here, because
 //! the compiler cannot check them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -84,27 +84,27 @@ fn other_crates_name_each_public_function_and_constant() {
     let mut files = Vec::new();
     ["src", "tests", "benches", "fuzz/src"].iter().for_each(|top| rust_files(&root.join(top), &mut files));
     let texts: Vec<String> = files.iter().map(|file| fs::read_to_string(file).expect("readable")).collect();
-    let mut users: BTreeMap<&str, BTreeSet<PathBuf>> = BTreeMap::new();
+    let mut words_of: HashMap<PathBuf, HashSet<&str>> = HashMap::new();
     let mut public = Vec::new();
     for (file, text) in files.iter().zip(&texts) {
         let file = file.strip_prefix(root).expect("in the repository");
+        let (mut own, mut of_macros) = (Vec::new(), Vec::new());
         for line in text.lines() {
             let words = line.split(|letter: char| !letter.is_alphanumeric() && letter != '_' && letter != '$');
             let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
             // An exported macro expands in other crates.
-            let user: PathBuf =
-                if words.contains(&"$crate") { "a macro".into() } else { file.iter().take(2).collect() };
-            for word in &words {
-                users.entry(word).or_default().insert(user.clone());
-            }
+            if words.contains(&"$crate") { &mut of_macros } else { &mut own }.extend_from_slice(&words);
             if let ["pub", "async" | "const", "fn", name, ..] | ["pub", "fn" | "const" | "static", name, ..] = words[..]
             {
                 public.extend((file.starts_with("src") && !name.starts_with('$')).then_some((file, name)));
             }
         }
+        words_of.entry(file.iter().take(2).collect()).or_default().extend(own);
+        words_of.entry("a macro".into()).or_default().extend(of_macros);
     }
     assert!(public.len() > 500, "the test finds no public items");
-    public.retain(|(file, name)| users[name].len() == 1 && !file.ends_with("build.rs"));
+    let users = |name: &str| words_of.values().filter(|words| words.contains(name)).take(2).count();
+    public.retain(|(file, name)| users(name) == 1 && !file.ends_with("build.rs"));
     assert!(public.is_empty(), "only their own crates use these items; make them pub(crate): {public:#?}");
 }
 
