@@ -6,21 +6,22 @@ short_parts=(chaos-queue properties chaos-link rustdoc chaos-tier features failo
 # These parts compile the broker again or run for long.
 long_parts=(tests full-load bugs seeds soak install chaos-bugs fuzz older-release image targets kubernetes
   oracle trogdor costs sign-on)
+# .ci/run plays these parts too.
+usual_parts=(formats upgrade simulation)
 # shellcheck disable=SC2034 # .ci/slow reads it.
-all_parts=("${short_parts[@]}" "${long_parts[@]}")
+all_parts=("${usual_parts[@]}" "${short_parts[@]}" "${long_parts[@]}")
 slices=14
+last_release=$CARGO_TARGET_DIR/tmp/highwater-0.5.0
 
 # These two tests need a build of their own, so they are parts by themselves.
 image_test=the_image_compiles_by_the_command_of_the_readme
 older_release_test=an_upgrade_from_level_four_can_be_undone_until_it_is_finalized
 
-# Each change must open the data of all releases, so every slice has this test.
-formats_test=the_data_of_formats_one_to_three_opens
-
 # Prints the names of the other tests that are marked as slow. The harness cannot select tests by that reason.
-slow_tests() {
-  git grep -lz '#\[ignore = "slow' -- 'tests/*.rs' |
-    xargs -0 sed -n '/#\[ignore = "slow/,/fn /s/.*fn \([a-z0-9_]*\)(.*/\1/p' |
+slow_tests() { # [START OF THE REASON]
+  local mark="#\\[ignore = \"${1:-slow}"
+  git grep -lz "$mark" -- 'tests/*.rs' |
+    xargs -0 sed -n "/$mark/,/fn /s/.*fn \\([a-z0-9_]*\\)(.*/\\1/p" |
     grep -vxF -e "$image_test" -e "$older_release_test"
 }
 
@@ -36,10 +37,24 @@ run_ignored() {
   RUST_TEST_THREADS=$(($(nproc) + 1)) cargo test --locked --test integration -- --ignored --exact "${tests[@]}"
 }
 
+test_simulator() { cargo test --locked -p highwater-simulation; }
+
+simulations() {
+  step "simulation: each seed gives one run"
+  simulate seeds --from 1 --count 6 --twice --seconds 10
+  step "simulation: the plans of mended faults"
+  simulate plans tests/simulation/plans/*.toml
+  step "simulation: fixed seeds, and new ones that follow from the sources"
+  simulate seeds --from 1 --count 20
+  simulate seeds --from "$(seed)" --count 20
+}
+
 play_part() { # NAME
   step "slow part: $1"
   case $1 in
     tests) slow_tests | FULL_LOAD=1 run_ignored ;;
+    formats) run_ignored <<<the_data_of_formats_one_to_three_opens ;;
+    upgrade) slow_tests "slow upgrade" | run_ignored ;;
     failovers) FULL_LOAD=1 RUST_TEST_THREADS=$(nproc) cargo test --locked --test integration -- failover:: quorum:: ;;
     full-load) FULL_LOAD=1 RUST_TEST_THREADS=$(nproc) cargo test --locked --test integration ;;
     chaos-queue) chaos single --workloads queue ;;
@@ -60,6 +75,11 @@ play_part() { # NAME
     rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps ;;
     # Notices soon that the parts `chaos-bugs` and `targets` no longer compile.
     features) cargo clippy --locked --test integration --features chaos-bugs,portable -- -D warnings ;;
+    simulation)
+      build_simulator
+      test_simulator
+      simulations
+      ;;
     bugs)
       build_simulator
       simulate bugs
@@ -86,7 +106,7 @@ play_part() { # NAME
     targets) .ci/targets ;;
     kubernetes)
       .ci/tools kubernetes
-      tests/chart/play "${logs:?}/highwater" --released "$CARGO_TARGET_DIR/tmp/highwater-0.5.0" --directory "$logs"
+      tests/chart/play "${logs:?}/highwater" --released "$last_release" --directory "$logs"
       ;;
     sign-on)
       .ci/tools keycloak
@@ -97,9 +117,9 @@ play_part() { # NAME
   esac
 }
 
-# All slices together play each slow test and each short part.
+# All slices together play each short part, and each slow test but those of the part `upgrade`.
 play_slice() { # NUMBER
   step "slow tests of slice $1; \`.ci/slow $1\` repeats the slice"
-  { slow_tests | sed -n "$(($1 + 1))~${slices}p" && echo "$formats_test"; } | run_ignored
+  slow_tests slow: | sed -n "$(($1 + 1))~${slices}p" | run_ignored
   play_part "${short_parts[$1 % ${#short_parts[@]}]}"
 }

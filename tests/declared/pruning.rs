@@ -93,6 +93,7 @@ fn a_mirror_is_neither_exported_nor_changed() {
 }
 
 #[test]
+#[ignore = "slow upgrade: needs the binary of .ci/released"]
 fn before_an_upgrade_is_finalized_apply_works_and_remembers_nothing() {
     if !have(LAST_RELEASE, &["--version"]) {
         return;

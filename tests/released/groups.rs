@@ -36,6 +36,7 @@ fn upgrade(stage: &mut Stage) {
 }
 
 #[test]
+#[ignore = "slow upgrade: needs the binary of .ci/released"]
 fn stored_acls_for_groups_count_only_once_the_upgrade_is_finalized() {
     if !have(LAST_RELEASE, &["--version"]) {
         return;

@@ -20,6 +20,7 @@ const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 
 #[test]
+#[ignore = "slow upgrade: needs the binary of .ci/released"]
 fn an_upgrade_under_load_can_be_undone() {
     if !have(LAST_RELEASE, &["--version"]) {
         return;

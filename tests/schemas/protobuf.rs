@@ -50,6 +50,7 @@ fn compiled_files_find_their_texts_and_their_records_are_read_without_a_guess() 
 }
 
 #[test]
+#[ignore = "slow upgrade: needs the binary of .ci/released"]
 fn descriptors_keep_their_ids_in_an_upgrade_and_editions_wait_for_its_end() {
     if !have(LAST_RELEASE, &["--version"]) {
         return;
