@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the memory, disk space and CPU time of a node by partitions and throughput, for docs/sizing.md.
+"""Measures the memory, disk space and CPU time of a node by partitions and throughput, for docs/operate/deploy/sizing.md.
 
 Each case starts three nodes of its own in a temporary directory. The topic has three replicas, and one consumer reads
 it while one producer writes. Needs the Python package confluent-kafka.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures tiered storage for docs/tiered-storage.md: uploads, remote reads, a new replica, and a million segments.
+"""Measures tiered storage for docs/operate/tiered-storage.md: uploads, remote reads, a new replica, and a million segments.
 
 Each case starts nodes of its own in a temporary directory, with a directory as their bucket. For the reads, a small S3
 server on loopback serves that directory and delays each request. The case `million` needs the Python packages crc32c

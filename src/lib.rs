@@ -1,30 +1,38 @@
 //! Highwater: a Kafka-compatible clustered event-streaming broker. Below the high watermark nothing is lost.
 //!
-//! Each directory of `src/` is a crate. All are internal, and promise nothing to other programs. This crate only gathers
-//! those that `main.rs`, the integration tests, the benchmarks and the fuzz targets need.
+//! `src/` has six directories of crates. All crates are internal, and promise nothing to other programs. This crate only
+//! gathers those that `main.rs`, the integration tests, the benchmarks and the fuzz targets need.
 //!
 //! # Layers
 //!
-//! A crate imports only from lower layers, never from its own. `tests/floors.rs` reads this drawing and checks that.
+//! Each row is a layer. A crate imports only from lower rows, so a directory imports only from lower directories.
+//! `tests/floors.rs` reads this drawing and checks that.
 //!
 //! ```text
-//! 16 program                                     · parses the command line; `serve` runs a node
-//! 15 broker                                      · builds all parts, starts them upward, stops them in reverse
-//! 15 bench dev kafka_tools kubernetes top        · commands that are programs of their own
-//! 14 declared                                    · `apply` and `export`: a cluster's objects in files
-//! 13 console cli                                 · web pages and commands over the admin API
-//! 12 admin                                       · the operators' port and most of its services
-//! 11 backup doctor traffic                       · backup and restore; the verdict on health; figures over time
-//! 10 kafka registry_api cluster admin_context    · Kafka's clients; REST; other nodes; what admin services share
-//!  9 group share transaction mirror              · groups; records of share groups; transactions; links
-//!  8 replica controller                          · copies of a partition; decisions for the whole cluster
-//!  7 client admin_api                            · the Kafka client; rules for both ends of the admin API
-//!  6 security quota tier client_metrics registry · logins and ACLs; throttling; the bucket; pushed metrics; schemas
-//!  5 metadata log                                · facts that all nodes share (Raft, image); bytes on one disk
-//!  4 wire records config telemetry               · Kafka's messages; batches; settings; metrics
-//!  3 budget                                      · the node's memory and descriptors, in shares
-//!  2 platform schema                             · clock, disk, network, threads, random numbers; formats of schemas
-//!  1 ids text logging proto                      · newtypes; text for people; log macros; generated gRPC code
+//! programs/       the things that people start
+//!   entry                          · parses the command line; `serve` runs a node
+//!   broker tools                   · builds, starts and stops a node; bench, dev, top and other small programs
+//!   declared                       · `apply` and `export`: a cluster's objects in files
+//!   cli                            · the commands over the admin API, with a file for each noun
+//! ports/          requests, as they arrive at a node
+//!   console                        · web pages over the admin API
+//!   admin                          · the operators' gRPC services, the doctor, probes and /metrics
+//!   kafka cluster                  · requests of Kafka's clients; requests of other nodes
+//!   client_metrics                 · the metrics that clients push
+//! coordination/   the work that nodes do together
+//!   group share transaction mirror · groups; records of share groups; transactions; links to other clusters
+//!   replica controller registry    · copies of a partition; decisions for the whole cluster; schemas
+//! access/         who may connect, and do how much
+//!   client admin_api               · connections to other nodes; roles and rules of both ends of the admin API
+//!   security quota                 · certificates, logins, ACLs and the audit log; rates of clients
+//! storage/        the three places of data
+//!   tier                           · old records and backups in a bucket
+//!   log metadata                   · records on one disk; facts that all nodes share, in Raft
+//! base/           formats and the machine, without a notion of a cluster
+//!   wire records config telemetry  · Kafka's messages; batches; settings; metrics
+//!   budget                         · the node's memory and descriptors, in shares
+//!   platform schema                · clock, disk, network, threads, random numbers; Avro, Protobuf and JSON Schema
+//!   ids text logging proto         · newtypes; text for people; log macros; generated gRPC code
 //! ```
 //!
 //! # Where a produce request goes, and why it is safe
@@ -50,6 +58,7 @@ pub use highwater_client_metrics as client_metrics;
 pub use highwater_cluster as cluster;
 pub use highwater_config as config;
 pub use highwater_controller as controller;
+pub use highwater_entry as entry;
 pub use highwater_group as group;
 pub use highwater_ids as ids;
 pub use highwater_kafka as kafka;
@@ -57,7 +66,6 @@ pub use highwater_log as log;
 pub use highwater_metadata as metadata;
 pub use highwater_mirror as mirror;
 pub use highwater_platform as platform;
-pub use highwater_program as program;
 pub use highwater_proto as proto;
 pub use highwater_records as records;
 pub use highwater_registry as registry;

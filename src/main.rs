@@ -11,7 +11,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     abort_on_panic();
     highwater::platform::tls::crypto::install_provider();
-    highwater::program::command::main()
+    highwater::entry::command::main()
 }
 
 /// Aborts the process after a panic, in every build profile. A node in which one task is dead and the others go on is

@@ -117,7 +117,7 @@ fn change_configs(cluster: &Cluster) {
 }
 
 fn change_quotas(cluster: &Cluster) {
-    let page = include_str!("../docs/security/quotas.md");
+    let page = include_str!("../docs/operate/security/quotas.md");
     let example = page.split("```").find_map(|block| block.strip_prefix("sh")).expect("an example");
     let script =
         format!(r#"set -e; program=$1 admin=$2; highwater() {{ "$program" "$@" --admin "$admin"; }}; {example}"#);

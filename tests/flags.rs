@@ -94,7 +94,7 @@ fn no_flag_is_left_untried() {
     let words =
         |text: &String| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').map(String::from).collect();
     let files: Vec<BTreeSet<String>> = files.iter().map(words).collect();
-    let (mut commands, mut untried) = (vec![(Vec::new(), highwater::program::command::Cli::command())], Vec::new());
+    let (mut commands, mut untried) = (vec![(Vec::new(), highwater::entry::command::Cli::command())], Vec::new());
     while let Some((path, command)) = commands.pop() {
         let below = |inner: &clap::Command| ([&path[..], &[inner.get_name().to_string()]].concat(), inner.clone());
         commands.extend(command.get_subcommands().map(below));

@@ -6,15 +6,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Reads the layer of each crate from the drawing. Its lines are a number, names, and after a `·` their subjects.
-fn layers() -> BTreeMap<String, u32> {
+/// Reads the directory and the layer of each crate from the drawing. A row has names, and after a `·` their subjects.
+fn layers() -> BTreeMap<String, (&'static str, usize)> {
     let lines = include_str!("../src/lib.rs").lines().filter_map(|line| line.strip_prefix("//! "));
-    let rows = lines.filter_map(|line| {
-        let mut words = line.split_once('·')?.0.split_whitespace();
-        let layer = words.next()?.parse().ok()?;
-        Some(words.map(move |name| (name.to_string(), layer)))
-    });
-    rows.flatten().collect()
+    let (mut layers, mut directory, mut layer) = (BTreeMap::new(), "", usize::from(u8::MAX));
+    for line in lines {
+        if let Some((names, _)) = line.split_once('·') {
+            layer -= 1;
+            layers.extend(names.split_whitespace().map(|name| (name.to_string(), (directory, layer))));
+        } else if let Some((name, _)) = line.split_once("/ ") {
+            directory = name;
+        }
+    }
+    layers
 }
 
 fn manifest(directory: &str) -> toml::Table {
@@ -34,12 +38,12 @@ fn imports_go_only_downward() {
     let crates: BTreeSet<String> = known.iter().filter_map(crate_of).filter(|name| name != "test_features").collect();
     assert_eq!(layers.keys().cloned().collect::<BTreeSet<_>>(), crates, "src/lib.rs must draw each crate");
     let mut wrong = Vec::new();
-    for (name, layer) in &layers {
-        let manifest = manifest(&format!("src/{name}"));
+    for (name, (directory, layer)) in &layers {
+        let manifest = manifest(&format!("src/{directory}/{name}"));
         let used = [names(manifest.get("dependencies")), names(manifest.get("dev-dependencies"))];
         for other in used.iter().flatten().filter_map(crate_of) {
-            if layers.get(&other).is_some_and(|of_other| of_other >= layer) {
-                wrong.push(format!("{name} (layer {layer}) imports {other} (layer {})", layers[&other]));
+            if layers.get(&other).is_some_and(|(_, of_other)| of_other >= layer) {
+                wrong.push(format!("{name} imports {other}"));
             }
         }
     }
@@ -99,7 +103,10 @@ fn other_crates_name_each_public_function_and_constant() {
                 public.extend((file.starts_with("src") && !name.starts_with('$')).then_some((file, name)));
             }
         }
-        words_of.entry(file.iter().take(2).collect()).or_default().extend(own);
+        words_of
+            .entry(file.iter().take(if file.starts_with("src") { 3 } else { 2 }).collect())
+            .or_default()
+            .extend(own);
         words_of.entry("a macro".into()).or_default().extend(of_macros);
     }
     assert!(public.len() > 500, "the test finds no public items");
@@ -183,7 +190,7 @@ fn the_files_of_a_crate_do_not_import_each_other_in_circles() {
     rust_files(&src, &mut found);
     let modules = |path: &PathBuf| -> Vec<String> {
         let path = path.strip_prefix(&src).expect("below src").with_extension("");
-        let names = path.iter().map(|name| name.to_string_lossy().into_owned());
+        let names = path.iter().skip(1).map(|name| name.to_string_lossy().into_owned());
         names.filter(|name| name != "mod" && name != "lib").collect()
     };
     let is_test = |names: &Vec<String>| {

@@ -79,5 +79,5 @@ jobs:
           sha256sum --check SHA256SUMS
           gh release view "$GITHUB_REF_NAME" >/dev/null ||
             gh release create "$GITHUB_REF_NAME" --verify-tag --title "Highwater ${GITHUB_REF_NAME#v}" \
-              --notes "CHANGELOG.md lists the changes, and docs/install.md says how to install these files."
+              --notes "CHANGELOG.md lists the changes, and docs/start/install.md says how to install these files."
           gh release upload "$GITHUB_REF_NAME" --clobber ./*

@@ -1,4 +1,4 @@
-# Alert rules for Highwater. docs/alerts.md has a runbook for each.
+# Alert rules for Highwater. docs/operate/alerts.md has a runbook for each.
 # The rules take all targets of one job, in one Kubernetes namespace if there is any, for one cluster.
 groups:
   - name: highwater-availability
@@ -13,7 +13,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
-          runbook: docs/alerts.md#highwaternodedown
+          runbook: docs/operate/alerts.md#highwaternodedown
       - alert: HighwaterBrokerFenced
         expr: max by (namespace, job) (highwater_cluster_brokers{state="fenced"}) > 0
         for: 2m
@@ -21,7 +21,7 @@ groups:
           severity: warning
         annotations:
           summary: "Fenced brokers: {{ $value }}."
-          runbook: docs/alerts.md#highwaterbrokerfenced
+          runbook: docs/operate/alerts.md#highwaterbrokerfenced
       - alert: HighwaterPartitionsOffline
         expr: max by (namespace, job) (highwater_cluster_partitions_offline) > 0
         for: 30s
@@ -29,7 +29,7 @@ groups:
           severity: critical
         annotations:
           summary: "Partitions without a leader: {{ $value }}."
-          runbook: docs/alerts.md#highwaterpartitionsoffline
+          runbook: docs/operate/alerts.md#highwaterpartitionsoffline
       - alert: HighwaterPartitionsUnderMinIsr
         expr: sum by (namespace, job) (highwater_partitions_under_min_isr) > 0
         for: 1m
@@ -37,7 +37,7 @@ groups:
           severity: critical
         annotations:
           summary: "Partitions that refuse acks=all: {{ $value }}."
-          runbook: docs/alerts.md#highwaterpartitionsunderminisr
+          runbook: docs/operate/alerts.md#highwaterpartitionsunderminisr
       - alert: HighwaterPartitionsUnderReplicated
         expr: max by (namespace, job) (highwater_cluster_partitions_under_replicated) > 0
         for: 10m
@@ -45,7 +45,7 @@ groups:
           severity: warning
         annotations:
           summary: "Partitions with a replica out of sync: {{ $value }}."
-          runbook: docs/alerts.md#highwaterpartitionsunderreplicated
+          runbook: docs/operate/alerts.md#highwaterpartitionsunderreplicated
       - alert: HighwaterNoController
         expr: sum by (namespace, job) (highwater_controller_active) < 1
         for: 30s
@@ -53,7 +53,7 @@ groups:
           severity: critical
         annotations:
           summary: "No node acts as the controller."
-          runbook: docs/alerts.md#highwaternocontroller
+          runbook: docs/operate/alerts.md#highwaternocontroller
       - alert: HighwaterQuorumLost
         expr: highwater_quorum_lost > 0
         for: 30s
@@ -64,7 +64,7 @@ groups:
           description: >-
             Start the missing voters, or mend the network. Only if a majority has lost its data directories for good, run
             `highwater cluster recover`. Never use it for nodes that are merely down or cut off.
-          runbook: docs/alerts.md#highwaterquorumlost
+          runbook: docs/operate/alerts.md#highwaterquorumlost
       - alert: HighwaterVoterDead
         expr: max by (namespace, job) (highwater_quorum_voters_silent) > 0
         for: 5m
@@ -72,7 +72,7 @@ groups:
           severity: warning
         annotations:
           summary: "Voters that do not answer the controller: {{ $value }}."
-          runbook: docs/alerts.md#highwatervoterdead
+          runbook: docs/operate/alerts.md#highwatervoterdead
   - name: highwater-health
     rules:
       - alert: HighwaterCritical
@@ -82,7 +82,7 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster is critical: see the check {{ $labels.check }} of highwater doctor."
-          runbook: docs/alerts.md#highwatercritical
+          runbook: docs/operate/alerts.md#highwatercritical
       - alert: HighwaterDegraded
         expr: max by (namespace, job) (highwater_health{verdict="degraded"}) > 0
         for: 15m
@@ -90,7 +90,7 @@ groups:
           severity: warning
         annotations:
           summary: "The cluster is degraded: see highwater doctor."
-          runbook: docs/alerts.md#highwaterdegraded
+          runbook: docs/operate/alerts.md#highwaterdegraded
       - alert: HighwaterHealthUnknown
         expr: min by (namespace, job) (highwater_health{verdict="unknown"}) > 0
         for: 5m
@@ -98,7 +98,7 @@ groups:
           severity: warning
         annotations:
           summary: "No node can tell the health of the cluster."
-          runbook: docs/alerts.md#highwaterhealthunknown
+          runbook: docs/operate/alerts.md#highwaterhealthunknown
       - alert: HighwaterTargetsMissing
         expr: |-
           group by (namespace, job) (last_over_time(highwater_raft_term[1d]))
@@ -109,14 +109,14 @@ groups:
           severity: critical
         annotations:
           summary: "No node of the cluster is scraped."
-          runbook: docs/alerts.md#highwatertargetsmissing
+          runbook: docs/operate/alerts.md#highwatertargetsmissing
       - alert: HighwaterNodeCrashing
         expr: max_over_time(highwater_recent_crashes[5m]) >= 3
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps crashing."
-          runbook: docs/alerts.md#highwaternodecrashing
+          runbook: docs/operate/alerts.md#highwaternodecrashing
   - name: highwater-data
     rules:
       - alert: HighwaterUncleanElection
@@ -125,14 +125,14 @@ groups:
           severity: critical
         annotations:
           summary: "A replica that was not in sync became a leader."
-          runbook: docs/alerts.md#highwateruncleanelection
+          runbook: docs/operate/alerts.md#highwateruncleanelection
       - alert: HighwaterDiskOffline
         expr: highwater_log_folder_offline > 0
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.folder }} on {{ $labels.instance }} has failed."
-          runbook: docs/alerts.md#highwaterdiskoffline
+          runbook: docs/operate/alerts.md#highwaterdiskoffline
       - alert: HighwaterDiskFull
         expr: highwater_log_folder_full > 0
         for: 1m
@@ -140,7 +140,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.folder }} on {{ $labels.instance }} is full, and refuses records."
-          runbook: docs/alerts.md#highwaterdiskfull
+          runbook: docs/operate/alerts.md#highwaterdiskfull
       - alert: HighwaterDiskNearlyFull
         expr: highwater_log_folder_free_bytes / highwater_log_folder_size_bytes < 0.1
         for: 10m
@@ -148,7 +148,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.folder }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
-          runbook: docs/alerts.md#highwaterdisknearlyfull
+          runbook: docs/operate/alerts.md#highwaterdisknearlyfull
       - alert: HighwaterReplicasDamaged
         expr: highwater_replicas_damaged > 0
         for: 10m
@@ -156,7 +156,7 @@ groups:
           severity: warning
         annotations:
           summary: "Damaged replicas on {{ $labels.instance }}: {{ $value }}."
-          runbook: docs/alerts.md#highwaterreplicasdamaged
+          runbook: docs/operate/alerts.md#highwaterreplicasdamaged
       - alert: HighwaterCompactionFailing
         expr: increase(highwater_compaction_failures_total[30m]) > 1
         for: 15m
@@ -164,7 +164,7 @@ groups:
           severity: warning
         annotations:
           summary: "Compaction keeps failing on {{ $labels.instance }}."
-          runbook: docs/alerts.md#highwatercompactionfailing
+          runbook: docs/operate/alerts.md#highwatercompactionfailing
   - name: highwater-performance
     rules:
       - alert: HighwaterProduceSlow
@@ -174,7 +174,7 @@ groups:
           severity: warning
         annotations:
           summary: "One in a hundred produce requests on {{ $labels.instance }} takes more than half a second."
-          runbook: docs/alerts.md#highwaterproduceslow
+          runbook: docs/operate/alerts.md#highwaterproduceslow
       - alert: HighwaterRequestsFailing
         expr: |-
           sum by (namespace, job, instance) (rate(highwater_requests_failed_total[5m]))
@@ -185,7 +185,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the responses of {{ $labels.instance }} have an error."
-          runbook: docs/alerts.md#highwaterrequestsfailing
+          runbook: docs/operate/alerts.md#highwaterrequestsfailing
       - alert: HighwaterDiskSyncSlow
         expr: histogram_quantile(0.9, rate(highwater_disk_sync_seconds_bucket[5m])) > 0.25
         for: 10m
@@ -193,7 +193,7 @@ groups:
           severity: warning
         annotations:
           summary: "Syncs of {{ $labels.file }} files on {{ $labels.instance }} are slow."
-          runbook: docs/alerts.md#highwaterdisksyncslow
+          runbook: docs/operate/alerts.md#highwaterdisksyncslow
       - alert: HighwaterMetadataCommitSlow
         expr: histogram_quantile(0.9, rate(highwater_raft_commit_seconds_bucket[5m])) > 0.5
         for: 10m
@@ -201,7 +201,7 @@ groups:
           severity: warning
         annotations:
           summary: "Changes of metadata are slow to commit on {{ $labels.instance }}."
-          runbook: docs/alerts.md#highwatermetadatacommitslow
+          runbook: docs/operate/alerts.md#highwatermetadatacommitslow
       - alert: HighwaterBrokerSlow
         expr: highwater_slow_follower > 0
         for: 5m
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is kept out of the in-sync replicas, because it is far slower than its peers."
-          runbook: docs/alerts.md#highwaterbrokerslow
+          runbook: docs/operate/alerts.md#highwaterbrokerslow
       - alert: HighwaterFollowerSlow
         expr: max by (namespace, job, follower) (highwater_replication_lag_seconds) > 1
         for: 10m
@@ -217,7 +217,7 @@ groups:
           severity: warning
         annotations:
           summary: "Broker {{ $labels.follower }} is {{ $value | humanizeDuration }} behind its leaders."
-          runbook: docs/alerts.md#highwaterfollowerslow
+          runbook: docs/operate/alerts.md#highwaterfollowerslow
   - name: highwater-links
     rules:
       - alert: HighwaterMirrorBehind
@@ -227,7 +227,7 @@ groups:
           severity: warning
         annotations:
           summary: "Link {{ $labels.link }} is more than five minutes behind its source."
-          runbook: docs/alerts.md#highwatermirrorbehind
+          runbook: docs/operate/alerts.md#highwatermirrorbehind
       - alert: HighwaterMirrorFailing
         expr: max by (namespace, job, link) (highwater_mirror_problems) > 0
         for: 5m
@@ -235,7 +235,7 @@ groups:
           severity: warning
         annotations:
           summary: "Link {{ $labels.link }} cannot copy everything."
-          runbook: docs/alerts.md#highwatermirrorfailing
+          runbook: docs/operate/alerts.md#highwatermirrorfailing
       - alert: HighwaterMirrorStopped
         expr: max by (namespace, job, link) (highwater_mirror_topics_stopped) > 0
         for: 1m
@@ -243,7 +243,7 @@ groups:
           severity: warning
         annotations:
           summary: "Link {{ $labels.link }} has stopped copying a topic."
-          runbook: docs/alerts.md#highwatermirrorstopped
+          runbook: docs/operate/alerts.md#highwatermirrorstopped
       - alert: HighwaterMirrorSourceWritten
         expr: sum by (namespace, job, link) (highwater_mirror_later_records) > 0
         for: 1m
@@ -251,7 +251,7 @@ groups:
           severity: critical
         annotations:
           summary: "The source of link {{ $labels.link }} has records that came after the promotion."
-          runbook: docs/alerts.md#highwatermirrorsourcewritten
+          runbook: docs/operate/alerts.md#highwatermirrorsourcewritten
   - name: highwater-clients
     rules:
       - alert: HighwaterConsumerLagging
@@ -261,14 +261,14 @@ groups:
           severity: warning
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind."
-          runbook: docs/alerts.md#highwaterconsumerlagging
+          runbook: docs/operate/alerts.md#highwaterconsumerlagging
       - alert: HighwaterRecordsDying
         expr: sum by (namespace, job) (increase(highwater_share_deaths_total[15m])) > 0
         labels:
           severity: warning
         annotations:
           summary: "Share groups give up on records."
-          runbook: docs/alerts.md#highwaterrecordsdying
+          runbook: docs/operate/alerts.md#highwaterrecordsdying
       - alert: HighwaterDeadLettersBlocked
         expr: sum by (namespace, job) (highwater_share_dead_letters_blocked) > 0
         for: 5m
@@ -276,7 +276,7 @@ groups:
           severity: critical
         annotations:
           summary: "Dead letters that cannot be written: {{ $value }}."
-          runbook: docs/alerts.md#highwaterdeadlettersblocked
+          runbook: docs/operate/alerts.md#highwaterdeadlettersblocked
       - alert: HighwaterQueueStalled
         expr: sum by (namespace, job) (highwater_share_stalled_partitions) > 0
         for: 5m
@@ -284,7 +284,7 @@ groups:
           severity: warning
         annotations:
           summary: "Partitions of share groups that take no new records: {{ $value }}."
-          runbook: docs/alerts.md#highwaterqueuestalled
+          runbook: docs/operate/alerts.md#highwaterqueuestalled
       - alert: HighwaterScheduleLate
         expr: max by (namespace, job) (highwater_schedule_late_seconds) > 30
         for: 2m
@@ -292,7 +292,7 @@ groups:
           severity: critical
         annotations:
           summary: "Scheduled records are {{ $value }} seconds late."
-          runbook: docs/alerts.md#highwaterschedulelate
+          runbook: docs/operate/alerts.md#highwaterschedulelate
       - alert: HighwaterTransactionHanging
         expr: sum by (namespace, job) (highwater_transactions_hanging) > 0
         for: 5m
@@ -300,7 +300,7 @@ groups:
           severity: critical
         annotations:
           summary: "Hanging transactions: {{ $value }}."
-          runbook: docs/alerts.md#highwatertransactionhanging
+          runbook: docs/operate/alerts.md#highwatertransactionhanging
       - alert: HighwaterTransactionOld
         expr: max by (namespace, job) (highwater_transaction_oldest_seconds) > 1000
         for: 5m
@@ -308,7 +308,7 @@ groups:
           severity: warning
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }}."
-          runbook: docs/alerts.md#highwatertransactionold
+          runbook: docs/operate/alerts.md#highwatertransactionold
       - alert: HighwaterClientThrottled
         expr: max by (namespace, job, principal, client_id) (rate(highwater_client_throttle_seconds_total[5m])) > 0.5
         for: 15m
@@ -316,7 +316,7 @@ groups:
           severity: info
         annotations:
           summary: "Quotas hold back client {{ $labels.client_id }} of {{ $labels.principal }}."
-          runbook: docs/alerts.md#highwaterclientthrottled
+          runbook: docs/operate/alerts.md#highwaterclientthrottled
       - alert: HighwaterConnectionsRefused
         expr: rate(highwater_connections_refused_total[2m]) > 0
         for: 5m
@@ -324,7 +324,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses connections."
-          runbook: docs/alerts.md#highwaterconnectionsrefused
+          runbook: docs/operate/alerts.md#highwaterconnectionsrefused
       - alert: HighwaterLimitNearlyReached
         expr: max by (namespace, job, limit) (highwater_limit_usage_ratio) > 0.8
         for: 10m
@@ -332,7 +332,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.limit }} is used to {{ $value | humanizePercentage }}."
-          runbook: docs/alerts.md#highwaterlimitnearlyreached
+          runbook: docs/operate/alerts.md#highwaterlimitnearlyreached
   - name: highwater-certificates
     rules:
       # The metric is 0 on a node without TLS.
@@ -342,21 +342,21 @@ groups:
           severity: warning
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
-          runbook: docs/alerts.md#highwatercertificateexpiressoon
+          runbook: docs/operate/alerts.md#highwatercertificateexpiressoon
       - alert: HighwaterCertificateExpiresNow
         expr: (highwater_tls_certificate_expiry_timestamp_seconds > 0) - time() < 2 * 86400
         labels:
           severity: critical
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within two days, or has expired."
-          runbook: docs/alerts.md#highwatercertificateexpiresnow
+          runbook: docs/operate/alerts.md#highwatercertificateexpiresnow
       - alert: HighwaterCertificateReloadFailed
         expr: increase(highwater_tls_reload_failures_total[1h]) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refused changed TLS files."
-          runbook: docs/alerts.md#highwatercertificatereloadfailed
+          runbook: docs/operate/alerts.md#highwatercertificatereloadfailed
   - name: highwater-tiered-storage
     rules:
       - alert: HighwaterBucketUnusable
@@ -366,7 +366,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot use the bucket of tiered storage."
-          runbook: docs/alerts.md#highwaterbucketunusable
+          runbook: docs/operate/alerts.md#highwaterbucketunusable
       - alert: HighwaterUploadsFailing
         expr: highwater_tier_failing_partitions > 0
         for: 10m
@@ -374,18 +374,18 @@ groups:
           severity: warning
         annotations:
           summary: "Uploads of {{ $labels.instance }} fail."
-          runbook: docs/alerts.md#highwateruploadsfailing
+          runbook: docs/operate/alerts.md#highwateruploadsfailing
       - alert: HighwaterCheckpointOld
         expr: highwater_tier_checkpoint_age_seconds > 900
         labels:
           severity: warning
         annotations:
           summary: "The checkpoint in the bucket is out of date."
-          runbook: docs/alerts.md#highwatercheckpointold
+          runbook: docs/operate/alerts.md#highwatercheckpointold
       - alert: HighwaterBucketObjectDamaged
         expr: increase(highwater_tier_damaged_objects_total[1h]) > 0
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} found a missing or damaged object in the bucket."
-          runbook: docs/alerts.md#highwaterbucketobjectdamaged
+          runbook: docs/operate/alerts.md#highwaterbucketobjectdamaged

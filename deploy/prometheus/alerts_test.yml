@@ -17,7 +17,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a does not answer scrapes."
-              runbook: docs/alerts.md#highwaternodedown
+              runbook: docs/operate/alerts.md#highwaternodedown
   - name: HighwaterBrokerFenced
     interval: 1m
     input_series:
@@ -30,7 +30,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "Fenced brokers: 1."
-              runbook: docs/alerts.md#highwaterbrokerfenced
+              runbook: docs/operate/alerts.md#highwaterbrokerfenced
   - name: HighwaterPartitionsOffline
     interval: 1m
     input_series:
@@ -43,7 +43,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Partitions without a leader: 3."
-              runbook: docs/alerts.md#highwaterpartitionsoffline
+              runbook: docs/operate/alerts.md#highwaterpartitionsoffline
   - name: HighwaterPartitionsUnderMinIsr
     interval: 1m
     input_series:
@@ -56,7 +56,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Partitions that refuse acks=all: 2."
-              runbook: docs/alerts.md#highwaterpartitionsunderminisr
+              runbook: docs/operate/alerts.md#highwaterpartitionsunderminisr
   - name: HighwaterPartitionsUnderReplicated
     interval: 1m
     input_series:
@@ -69,7 +69,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "Partitions with a replica out of sync: 6."
-              runbook: docs/alerts.md#highwaterpartitionsunderreplicated
+              runbook: docs/operate/alerts.md#highwaterpartitionsunderreplicated
   - name: HighwaterNoController
     interval: 1m
     input_series:
@@ -82,7 +82,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "No node acts as the controller."
-              runbook: docs/alerts.md#highwaternocontroller
+              runbook: docs/operate/alerts.md#highwaternocontroller
   - name: HighwaterQuorumLost
     interval: 1m
     input_series:
@@ -98,7 +98,7 @@ tests:
               description: >-
                 Start the missing voters, or mend the network. Only if a majority has lost its data directories for good, run
                 `highwater cluster recover`. Never use it for nodes that are merely down or cut off.
-              runbook: docs/alerts.md#highwaterquorumlost
+              runbook: docs/operate/alerts.md#highwaterquorumlost
   - name: HighwaterVoterDead
     interval: 1m
     input_series:
@@ -111,7 +111,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "Voters that do not answer the controller: 1."
-              runbook: docs/alerts.md#highwatervoterdead
+              runbook: docs/operate/alerts.md#highwatervoterdead
   - name: HighwaterUncleanElection
     interval: 1m
     input_series:
@@ -124,7 +124,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "A replica that was not in sync became a leader."
-              runbook: docs/alerts.md#highwateruncleanelection
+              runbook: docs/operate/alerts.md#highwateruncleanelection
   - name: HighwaterDiskOffline
     interval: 1m
     input_series:
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", folder: "/d", severity: "critical"}
             exp_annotations:
               summary: "/d on a has failed."
-              runbook: docs/alerts.md#highwaterdiskoffline
+              runbook: docs/operate/alerts.md#highwaterdiskoffline
   - name: HighwaterDiskFull
     interval: 1m
     input_series:
@@ -150,7 +150,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", folder: "/d", severity: "warning"}
             exp_annotations:
               summary: "/d on a is full, and refuses records."
-              runbook: docs/alerts.md#highwaterdiskfull
+              runbook: docs/operate/alerts.md#highwaterdiskfull
   - name: HighwaterDiskNearlyFull
     interval: 1m
     input_series:
@@ -164,7 +164,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", folder: "/d", severity: "warning"}
             exp_annotations:
               summary: "/d on a has 5% free."
-              runbook: docs/alerts.md#highwaterdisknearlyfull
+              runbook: docs/operate/alerts.md#highwaterdisknearlyfull
   - name: HighwaterReplicasDamaged
     interval: 1m
     input_series:
@@ -177,7 +177,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Damaged replicas on a: 1."
-              runbook: docs/alerts.md#highwaterreplicasdamaged
+              runbook: docs/operate/alerts.md#highwaterreplicasdamaged
   - name: HighwaterCompactionFailing
     interval: 1m
     input_series:
@@ -190,7 +190,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Compaction keeps failing on a."
-              runbook: docs/alerts.md#highwatercompactionfailing
+              runbook: docs/operate/alerts.md#highwatercompactionfailing
   - name: HighwaterProduceSlow
     interval: 1m
     input_series:
@@ -205,7 +205,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", api: "Produce", severity: "warning"}
             exp_annotations:
               summary: "One in a hundred produce requests on a takes more than half a second."
-              runbook: docs/alerts.md#highwaterproduceslow
+              runbook: docs/operate/alerts.md#highwaterproduceslow
   - name: HighwaterRequestsFailing
     interval: 1m
     input_series:
@@ -220,7 +220,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "25% of the responses of a have an error."
-              runbook: docs/alerts.md#highwaterrequestsfailing
+              runbook: docs/operate/alerts.md#highwaterrequestsfailing
   - name: HighwaterDiskSyncSlow
     interval: 1m
     input_series:
@@ -235,7 +235,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", file: "journal", severity: "warning"}
             exp_annotations:
               summary: "Syncs of journal files on a are slow."
-              runbook: docs/alerts.md#highwaterdisksyncslow
+              runbook: docs/operate/alerts.md#highwaterdisksyncslow
   - name: HighwaterMetadataCommitSlow
     interval: 1m
     input_series:
@@ -250,7 +250,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Changes of metadata are slow to commit on a."
-              runbook: docs/alerts.md#highwatermetadatacommitslow
+              runbook: docs/operate/alerts.md#highwatermetadatacommitslow
   - name: HighwaterBrokerSlow
     interval: 1m
     input_series:
@@ -263,7 +263,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a is kept out of the in-sync replicas, because it is far slower than its peers."
-              runbook: docs/alerts.md#highwaterbrokerslow
+              runbook: docs/operate/alerts.md#highwaterbrokerslow
   - name: HighwaterFollowerSlow
     interval: 1m
     input_series:
@@ -276,7 +276,7 @@ tests:
           - exp_labels: {job: "hw", follower: "3", severity: "warning"}
             exp_annotations:
               summary: "Broker 3 is 2s behind its leaders."
-              runbook: docs/alerts.md#highwaterfollowerslow
+              runbook: docs/operate/alerts.md#highwaterfollowerslow
   - name: HighwaterConsumerLagging
     interval: 1m
     input_series:
@@ -290,7 +290,7 @@ tests:
           - exp_labels: {job: "hw", group: "g", severity: "warning"}
             exp_annotations:
               summary: "Group g is 10m 0s behind."
-              runbook: docs/alerts.md#highwaterconsumerlagging
+              runbook: docs/operate/alerts.md#highwaterconsumerlagging
   - name: HighwaterRecordsDying
     interval: 1m
     input_series:
@@ -303,7 +303,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "Share groups give up on records."
-              runbook: docs/alerts.md#highwaterrecordsdying
+              runbook: docs/operate/alerts.md#highwaterrecordsdying
   - name: HighwaterDeadLettersBlocked
     interval: 1m
     input_series:
@@ -316,7 +316,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Dead letters that cannot be written: 7."
-              runbook: docs/alerts.md#highwaterdeadlettersblocked
+              runbook: docs/operate/alerts.md#highwaterdeadlettersblocked
   - name: HighwaterQueueStalled
     interval: 1m
     input_series:
@@ -329,7 +329,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "Partitions of share groups that take no new records: 2."
-              runbook: docs/alerts.md#highwaterqueuestalled
+              runbook: docs/operate/alerts.md#highwaterqueuestalled
   - name: HighwaterScheduleLate
     interval: 1m
     input_series:
@@ -342,7 +342,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Scheduled records are 90 seconds late."
-              runbook: docs/alerts.md#highwaterschedulelate
+              runbook: docs/operate/alerts.md#highwaterschedulelate
   - name: HighwaterTransactionHanging
     interval: 1m
     input_series:
@@ -355,7 +355,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "Hanging transactions: 1."
-              runbook: docs/alerts.md#highwatertransactionhanging
+              runbook: docs/operate/alerts.md#highwatertransactionhanging
   - name: HighwaterTransactionOld
     interval: 1m
     input_series:
@@ -368,7 +368,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "A transaction has been open for 20m 0s."
-              runbook: docs/alerts.md#highwatertransactionold
+              runbook: docs/operate/alerts.md#highwatertransactionold
   - name: HighwaterClientThrottled
     interval: 1m
     input_series:
@@ -381,7 +381,7 @@ tests:
           - exp_labels: {job: "hw", principal: "User:p", client_id: "c", severity: "info"}
             exp_annotations:
               summary: "Quotas hold back client c of User:p."
-              runbook: docs/alerts.md#highwaterclientthrottled
+              runbook: docs/operate/alerts.md#highwaterclientthrottled
   - name: HighwaterConnectionsRefused
     interval: 1m
     input_series:
@@ -394,7 +394,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a refuses connections."
-              runbook: docs/alerts.md#highwaterconnectionsrefused
+              runbook: docs/operate/alerts.md#highwaterconnectionsrefused
   - name: HighwaterLimitNearlyReached
     interval: 1m
     input_series:
@@ -407,7 +407,7 @@ tests:
           - exp_labels: {job: "hw", limit: "group.max.size", severity: "warning"}
             exp_annotations:
               summary: "group.max.size is used to 90%."
-              runbook: docs/alerts.md#highwaterlimitnearlyreached
+              runbook: docs/operate/alerts.md#highwaterlimitnearlyreached
   - name: HighwaterCertificateExpiresSoon
     interval: 1m
     input_series:
@@ -420,7 +420,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "A certificate of a expires within 14 days."
-              runbook: docs/alerts.md#highwatercertificateexpiressoon
+              runbook: docs/operate/alerts.md#highwatercertificateexpiressoon
   - name: HighwaterMirrorBehind
     interval: 1m
     input_series:
@@ -433,7 +433,7 @@ tests:
           - exp_labels: {job: "hw", link: "old", severity: "warning"}
             exp_annotations:
               summary: "Link old is more than five minutes behind its source."
-              runbook: docs/alerts.md#highwatermirrorbehind
+              runbook: docs/operate/alerts.md#highwatermirrorbehind
   - name: HighwaterMirrorFailing
     interval: 1m
     input_series:
@@ -446,7 +446,7 @@ tests:
           - exp_labels: {job: "hw", link: "old", severity: "warning"}
             exp_annotations:
               summary: "Link old cannot copy everything."
-              runbook: docs/alerts.md#highwatermirrorfailing
+              runbook: docs/operate/alerts.md#highwatermirrorfailing
   - name: HighwaterMirrorStopped
     interval: 1m
     input_series:
@@ -459,7 +459,7 @@ tests:
           - exp_labels: {job: "hw", link: "old", severity: "warning"}
             exp_annotations:
               summary: "Link old has stopped copying a topic."
-              runbook: docs/alerts.md#highwatermirrorstopped
+              runbook: docs/operate/alerts.md#highwatermirrorstopped
   - name: HighwaterMirrorSourceWritten
     interval: 1m
     input_series:
@@ -472,7 +472,7 @@ tests:
           - exp_labels: {job: "hw", link: "old", severity: "critical"}
             exp_annotations:
               summary: "The source of link old has records that came after the promotion."
-              runbook: docs/alerts.md#highwatermirrorsourcewritten
+              runbook: docs/operate/alerts.md#highwatermirrorsourcewritten
   - name: HighwaterCertificateExpiresNow
     interval: 1m
     input_series:
@@ -485,7 +485,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "critical"}
             exp_annotations:
               summary: "A certificate of a expires within two days, or has expired."
-              runbook: docs/alerts.md#highwatercertificateexpiresnow
+              runbook: docs/operate/alerts.md#highwatercertificateexpiresnow
   - name: HighwaterCertificateReloadFailed
     interval: 1m
     input_series:
@@ -498,7 +498,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a refused changed TLS files."
-              runbook: docs/alerts.md#highwatercertificatereloadfailed
+              runbook: docs/operate/alerts.md#highwatercertificatereloadfailed
   - name: HighwaterBucketUnusable
     interval: 1m
     input_series:
@@ -511,7 +511,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a cannot use the bucket of tiered storage."
-              runbook: docs/alerts.md#highwaterbucketunusable
+              runbook: docs/operate/alerts.md#highwaterbucketunusable
   - name: HighwaterUploadsFailing
     interval: 1m
     input_series:
@@ -524,7 +524,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Uploads of a fail."
-              runbook: docs/alerts.md#highwateruploadsfailing
+              runbook: docs/operate/alerts.md#highwateruploadsfailing
   - name: HighwaterCheckpointOld
     interval: 1m
     input_series:
@@ -537,7 +537,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "The checkpoint in the bucket is out of date."
-              runbook: docs/alerts.md#highwatercheckpointold
+              runbook: docs/operate/alerts.md#highwatercheckpointold
   - name: HighwaterBucketObjectDamaged
     interval: 1m
     input_series:
@@ -550,7 +550,7 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "critical"}
             exp_annotations:
               summary: "a found a missing or damaged object in the bucket."
-              runbook: docs/alerts.md#highwaterbucketobjectdamaged
+              runbook: docs/operate/alerts.md#highwaterbucketobjectdamaged
   - name: HighwaterCritical
     interval: 1m
     input_series:
@@ -563,7 +563,7 @@ tests:
           - exp_labels: {job: "hw", check: "disks", severity: "critical"}
             exp_annotations:
               summary: "The cluster is critical: see the check disks of highwater doctor."
-              runbook: docs/alerts.md#highwatercritical
+              runbook: docs/operate/alerts.md#highwatercritical
   - name: HighwaterDegraded
     interval: 1m
     input_series:
@@ -576,7 +576,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "The cluster is degraded: see highwater doctor."
-              runbook: docs/alerts.md#highwaterdegraded
+              runbook: docs/operate/alerts.md#highwaterdegraded
   - name: HighwaterHealthUnknown
     interval: 1m
     input_series:
@@ -589,7 +589,7 @@ tests:
           - exp_labels: {job: "hw", severity: "warning"}
             exp_annotations:
               summary: "No node can tell the health of the cluster."
-              runbook: docs/alerts.md#highwaterhealthunknown
+              runbook: docs/operate/alerts.md#highwaterhealthunknown
   - name: HighwaterTargetsMissing
     interval: 1m
     input_series:
@@ -603,7 +603,7 @@ tests:
           - exp_labels: {job: "hw", severity: "critical"}
             exp_annotations:
               summary: "No node of the cluster is scraped."
-              runbook: docs/alerts.md#highwatertargetsmissing
+              runbook: docs/operate/alerts.md#highwatertargetsmissing
   - name: HighwaterNodeCrashing
     interval: 1m
     input_series:
@@ -616,4 +616,4 @@ tests:
           - exp_labels: {job: "hw", instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a keeps crashing."
-              runbook: docs/alerts.md#highwaternodecrashing
+              runbook: docs/operate/alerts.md#highwaternodecrashing

@@ -21,7 +21,7 @@ sed -i -E 's/^FROM rust:\S+/FROM highwater-test-cargo/' deploy/Dockerfile
 for DOCKER_BUILDKIT in 0 1; do
   echo "Compose 1.29 with DOCKER_BUILDKIT=$DOCKER_BUILDKIT"
   docker rmi --no-prune highwater:test >/dev/null 2>&1 || true
-  run_block deploy/compose.md 'three nodes'
+  run_block operate/deploy/compose.md 'three nodes'
   until_true 90 "three healthy nodes" healthy 3
   remove_all
 done
@@ -45,7 +45,7 @@ bring_the_node_back
 echo "an upgrade replaces one container"
 borrowed_tag=highwater:test-next
 docker tag highwater:test $borrowed_tag
-upgrade=$(block upgrades.md 'replace a container' | sed -E 's/deploy_/highwater-test_/; s/[0-9]+\.[0-9]+\.[0-9]+/test-next/')
+upgrade=$(block operate/upgrades.md 'replace a container' | sed -E 's/deploy_/highwater-test_/; s/[0-9]+\.[0-9]+\.[0-9]+/test-next/')
 (cd .. && bash -euc "$upgrade")
 until_true 90 "three healthy nodes" healthy 3
 test "$(docker ps --format '{{.Image}}' | grep -cx $borrowed_tag)" = 1

@@ -109,7 +109,7 @@ copy_context() (
 build_image() {
   copy_context
   "$root/deploy/package/licenses.py" "$(uname -m)" >"$work/context/target/release/THIRD-PARTY-LICENSES"
-  run_block install.md 'build the image' >/dev/null
+  run_block start/install.md 'build the image' >/dev/null
 }
 
 # Makes a Debian image unless the engine has it. Another processor's Debian needs an emulator in binfmt_misc.
@@ -134,7 +134,7 @@ emulate_arm64() {
 # Loads an image file of $work/packages with the manual's commands, as highwater:test.
 load_image() { # ARCHITECTURE
   (cd "$work/packages" &&
-    bash -euo pipefail -c "$(block install.md 'load the image' | sed "s/amd64/$1/; s/highwater:latest/highwater:test/")")
+    bash -euo pipefail -c "$(block start/install.md 'load the image' | sed "s/amd64/$1/; s/highwater:latest/highwater:test/")")
 }
 
 if ! docker info >/dev/null 2>&1; then

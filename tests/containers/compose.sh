@@ -15,8 +15,8 @@ expect '<title>.*Highwater' curl -fsSL http://localhost:19094/
 expect '"id":1' curl -fsS -H 'Content-Type: application/json' -d '{"schema": "\"int\""}' http://localhost:18081/subjects/a/versions
 expect '"int"' curl -fsS http://localhost:18083/schemas/ids/1/schema
 
-expect 'create topic payments: 6 partitions' run_block deploy/compose.md apply
-expect 'create topic refunds' run_block deploy/compose.md 'apply another file'
+expect 'create topic payments: 6 partitions' run_block operate/deploy/compose.md apply
+expect 'create topic refunds' run_block operate/deploy/compose.md 'apply another file'
 highwater topic create events --partitions 6 --replication-factor 3 --admin localhost:19094
 expect '^events$' docker exec "$first" /opt/kafka/bin/kafka-topics.sh --bootstrap-server highwater-2:9092 --list
 seq 1 2000 | kcat -P -b "$bootstrap" -t events -X acks=all

@@ -21,8 +21,8 @@ STOPSIGNAL SIGKILL
 CMD ["sleep", "600"]
 END
 docker rmi --no-prune highwater:test >/dev/null 2>&1 || true
-run_block deploy/compose.md 'share the files'
-run_block deploy/compose.md monitoring
+run_block operate/deploy/compose.md 'share the files'
+run_block operate/deploy/compose.md monitoring
 until_true 90 "Prometheus scrapes three nodes" prints '"3"\]' ask query 'sum(up{job="highwater"})'
 expect '"type":"alerting"' ask rules
 until_true 90 "the load is consumed" prints 'billing' ask query '{__name__=~"highwater_.*", group="billing"}'
@@ -30,5 +30,5 @@ expect '"order":' highwater consume orders --bootstrap localhost:19092 --from-be
 # shellcheck disable=SC2016 # The variable belongs to the container.
 expect '"panels"' docker exec highwater-test_grafana_1 sh -c 'cat /etc/grafana/provisioning/*/highwater.yml >/dev/null &&
   cat "$GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH"'
-run_block deploy/compose.md 'remove'
+run_block operate/deploy/compose.md 'remove'
 test -z "$(docker volume ls -q --filter name=^highwater-test)"

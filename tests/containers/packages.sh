@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds all prebuilt forms, and follows docs/install.md and docs/deploy/systemd.md on machines that are containers.
+# Builds all prebuilt forms, and follows docs/start/install.md and docs/operate/deploy/systemd.md on machines that are containers.
 # shellcheck disable=SC2016 # The commands in single quotes run in the containers.
 # shellcheck source=tests/containers/common.sh
 . "$(dirname "$0")/common.sh"
@@ -53,8 +53,8 @@ truncate --size 10 "$work"/damaged/*.tsv
 "$build" --forms wheel "$highwater" "$work/damaged" >/dev/null
 expect 'tsv: FAILED' env -C "$work/damaged" sha256sum --check SHA256SUMS
 
-(cd "$root" && bash -euc "$(block install.md 'build the packages') '$highwater' '$work/packages'")
-test "$(in_packages "$(block install.md 'check the files')" | grep -c ': OK$')" = 6
+(cd "$root" && bash -euc "$(block start/install.md 'build the packages') '$highwater' '$work/packages'")
+test "$(in_packages "$(block start/install.md 'check the files')" | grep -c ': OK$')" = 6
 echo "the list has the linked crates, and not those of macros and tests"
 expect '^tokio\s[0-9.]+\sMIT$' in_packages 'cat ./*-dependencies-*.tsv'
 test "$(in_packages 'cut -f 1 ./*-dependencies-*.tsv' | grep -cxE 'serde_derive|rdkafka|highwater.*')" = 0
@@ -71,7 +71,7 @@ expect THIRD-PARTY-LICENSES rpm --dbpath "$work/rpm" -qp --licensefiles "$work"/
 # file:///DIRECTORY is an example of a value.
 lychee --offline --include-fragments --no-progress --exclude '^file:///DIRECTORY' "$work"/unpacked/*/usr/share/doc
 manual=$work/unpacked/deb/usr/share/doc/highwater/docs
-expect '`chaos/README.md` in the sources' cat "$manual/reliability.md"
+expect '`chaos/README.md` in the sources' cat "$manual/reference/reliability.md"
 cmp "$root/docs/SUMMARY.md" "$manual/SUMMARY.md"
 
 echo "the synopsis of a manual page shows no option without its value"
@@ -83,7 +83,7 @@ expect '^-d, --dir <' cat "$work/man"
 echo "the wheel holds the program itself, and claims no older glibc than that needs"
 glibc=$(objdump -T "$highwater" | grep -o 'GLIBC_2\.[0-9]*' | cut -d . -f 2 | sort -n | tail -n 1)
 expect "manylinux_2_${glibc}_$(uname -m).whl" ls "$work/packages"
-expect '^highwater [0-9]' in_packages "$(block install.md 'install the wheel')"
+expect '^highwater [0-9]' in_packages "$(block start/install.md 'install the wheel')"
 mv "$work/packages/venv" "$work"
 expect 'ELF64' readelf --file-header "$work/venv/bin/highwater"
 "$work/venv/bin/python" -c 'from highwater import Cluster'
@@ -95,19 +95,19 @@ load_image "$architecture"
 docker run --rm --entrypoint cat highwater:test /usr/share/doc/highwater/THIRD-PARTY-LICENSES >"$work/licenses"
 has_licenses "$work/licenses"
 mkdir "$work/context"
-expect 'a book' run_block deploy/compose.md 'one node'
+expect 'a book' run_block operate/deploy/compose.md 'one node'
 remove_all
 
 docker build -q -t highwater-test-systemd - <"$root/tests/containers/systemd.Dockerfile" >/dev/null
 docker network create highwater-test >/dev/null
 
 boot single
-expect '^highwater [0-9]' on single "$(block install.md 'unpack the tarball')"
-on single "$(block install.md 'install the tarball')"
-on single "$(block deploy/systemd.md 'one node')"
+expect '^highwater [0-9]' on single "$(block start/install.md 'unpack the tarball')"
+on single "$(block start/install.md 'install the tarball')"
+on single "$(block operate/deploy/systemd.md 'one node')"
 echo "an upgrade by tarball keeps the config, and commands work in a directory that the user cannot enter"
 on single 'echo "# edited" >>/etc/highwater/highwater.toml'
-expect 'Restart one node at a time' on single "$(block install.md 'install the tarball')"
+expect 'Restart one node at a time' on single "$(block start/install.md 'install the tarball')"
 on single 'grep -x "# edited" /etc/highwater/highwater.toml'
 on single 'chmod 700 /root && runuser -u highwater -- /usr/local/bin/highwater topic list'
 on single 'man -w highwater-serve && bash -n /usr/local/share/bash-completion/completions/highwater'
@@ -127,7 +127,7 @@ expect 'belongs to node 1' on single 'journalctl --sync && journalctl -u highwat
 expect '^2$' property single ExecMainStatus
 expect '^failed$' property single ActiveState
 echo "a second disk needs the permission, and a wrong config is not retried"
-on single "$(block deploy/systemd.md 'another disk')"
+on single "$(block operate/deploy/systemd.md 'another disk')"
 on single 'echo HIGHWATER_LOG_DIRS=/var/lib/highwater,/mnt/disk-2/highwater >/etc/default/highwater
   systemctl restart highwater
   test -n "$(ls /mnt/disk-2/highwater)"
@@ -137,9 +137,9 @@ echo "a package warns of the tarball, and old data never gets the sample config"
 on single 'rm /etc/highwater/highwater.toml'
 expect 'hides /usr/bin/highwater' on single 'dpkg -i highwater_*.deb'
 on single 'test ! -e /etc/highwater/highwater.toml'
-on single "$(block install.md 'remove the tarball')"
+on single "$(block start/install.md 'remove the tarball')"
 test -z "$(on single 'find /usr/local -name "*highwater*"')"
-on single "$(block deploy/systemd.md 'empty the node')"
+on single "$(block operate/deploy/systemd.md 'empty the node')"
 on single 'test -z "$(ls -A /var/lib/highwater)"'
 docker rm -f highwater-test-single >/dev/null
 
@@ -148,11 +148,11 @@ boot rpm
 on rpm 'apt-get -qq update && apt-get -qq install -y --no-install-recommends rpm' >/dev/null
 expect "^libc.so.6\(GLIBC_2.$glibc\)" on rpm 'rpm -qp --requires highwater-*.rpm'
 # Debian's own packages are not in the database of rpm.
-install_rpm=$(block install.md 'install the rpm' | sed 's/--upgrade/& --nodeps --replacepkgs/')
+install_rpm=$(block start/install.md 'install the rpm' | sed 's/--upgrade/& --nodeps --replacepkgs/')
 expect 'systemctl enable' on rpm "$install_rpm"
 test "$(property rpm ActiveState)" = inactive
 expect '^root:highwater 750$' on rpm 'stat -c "%U:%G %a" /etc/highwater'
-on rpm "$(block deploy/systemd.md 'one node')"
+on rpm "$(block operate/deploy/systemd.md 'one node')"
 on rpm 'man -w highwater-serve && echo "# edited" >>/etc/highwater/highwater.toml'
 pid=$(property rpm MainPID)
 expect 'Restart one node at a time' on rpm "$install_rpm"
@@ -164,17 +164,17 @@ docker rm -f highwater-test-rpm >/dev/null
 
 for host in "${hosts[@]}"; do
   boot "$host"
-  expect 'Usage|SYNOPSIS' on "$host" "$(block install.md 'install the deb')"
+  expect 'Usage|SYNOPSIS' on "$host" "$(block start/install.md 'install the deb')"
   test "$(property "$host" ActiveState)" = inactive
 done
 on host-a 'cd /usr/share/doc/highwater/deploy && test -s prometheus/alerts.yml && test -s grafana/highwater.json'
-(cd "$work" && bash -euc "$(block deploy/systemd.md 'write the configs')" >/dev/null)
+(cd "$work" && bash -euc "$(block operate/deploy/systemd.md 'write the configs')" >/dev/null)
 # The first node waits for the others for longer than this limit, which it must extend.
 on host-a 'mkdir /etc/systemd/system/highwater.service.d
   printf "[Service]\nTimeoutStartSec=5\n" >/etc/systemd/system/highwater.service.d/short.conf && systemctl daemon-reload'
 for index in 0 1 2; do
   docker cp "$work/highwater-config/node-$((index + 1)).toml" "highwater-test-${hosts[index]}:/root"
-  on "${hosts[index]}" "$(block deploy/systemd.md 'start a node')"
+  on "${hosts[index]}" "$(block operate/deploy/systemd.md 'start a node')"
   if [ $index = 0 ]; then
     until_true 60 "the first node has waited for eight seconds" prints '^ *([89]|[0-9]{2,})$' \
       on host-a 'echo $(($(date +%s) - $(date +%s -d "$(systemctl show --value -p InactiveExitTimestamp highwater)")))'
@@ -184,8 +184,8 @@ for index in 0 1 2; do
 done
 on host-b 'systemctl start highwater'
 on host-c 'systemctl start highwater'
-on host-a "$(block deploy/systemd.md 'use the cluster')"
-expect '^HIGHWATER_EXISTING_CLUSTER=[0-9a-f]' on host-b "$(block deploy/systemd.md 'name the cluster')"
+on host-a "$(block operate/deploy/systemd.md 'use the cluster')"
+expect '^HIGHWATER_EXISTING_CLUSTER=[0-9a-f]' on host-b "$(block operate/deploy/systemd.md 'name the cluster')"
 
 echo "systemd replaces a killed node, and a new package neither restarts it nor changes its config"
 on host-b 'systemctl kill --signal KILL highwater'
@@ -194,7 +194,7 @@ on host-b 'systemctl start highwater'
 pid=$(property host-a MainPID)
 expect 'Restart one node at a time' on host-a 'dpkg -i highwater_*.deb && cmp node-1.toml /etc/highwater/highwater.toml'
 test "$(property host-a MainPID)" = "$pid"
-on host-a "$(block deploy/systemd.md restart)"
+on host-a "$(block operate/deploy/systemd.md restart)"
 expect 'stopped cleanly' on host-a 'journalctl -u highwater'
 expect '^a book$' on host-c 'highwater consume orders --from-beginning --until-end'
 on host-c 'apt-get -qq purge -y highwater && ! systemctl is-active highwater && test -e /var/lib/highwater/meta.json'

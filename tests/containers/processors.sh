@@ -18,7 +18,7 @@ emulate_arm64
 ensure_base arm64v8/debian:bookworm-slim arm64
 for binary in "$highwater" "$2"; do "$root/deploy/package/build" --forms all "$binary" "$work/packages"; done
 cd "$work/packages"
-test "$(bash -euc "$(block install.md 'check the files')" | grep -c ': OK$')" = 12
+test "$(bash -euc "$(block start/install.md 'check the files')" | grep -c ': OK$')" = 12
 
 echo "each form names its processor, and asks for no more than glibc 2.17"
 for names in 'x86_64 amd64' 'aarch64 arm64'; do

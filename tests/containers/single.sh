@@ -5,7 +5,7 @@
 node='highwater-test-broker'
 
 build_image
-expect 'a book' run_block deploy/compose.md 'one node'
+expect 'a book' run_block operate/deploy/compose.md 'one node'
 expect '^Uid:\s10001\s' docker exec $node cat /proc/1/status
 expect '^Crate: tokio ' docker exec $node cat /usr/share/doc/highwater/THIRD-PARTY-LICENSES
 expect '^highwater$' docker exec $node cat /proc/1/comm
@@ -58,7 +58,7 @@ for unnamed in /var/lib/kafka/data /var/lib/highwater; do
   expect 'certs is a mount of its own' docker run --rm --volumes-from $node --user 1000 \
     -v highwater-test-certs:$unnamed/certs highwater:test /usr/local/lib/highwater/move-data
   docker run --rm --volumes-from $node --user 0 highwater:test rmdir $unnamed/certs
-  expect 'now in /bitnami/kafka/data' run_block deploy/compose.md 'move the data'
+  expect 'now in /bitnami/kafka/data' run_block operate/deploy/compose.md 'move the data'
   docker rm -fv $node >/dev/null
   start_with --user 1000 -v highwater-test-data:/bitnami
   holds 'an old book'

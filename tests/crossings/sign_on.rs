@@ -1,4 +1,4 @@
-//! Plays the table of sessions in docs/crossings.md, and checks that no event widens somebody's access in silence.
+//! Plays the table of sessions in docs/operate/crossings.md, and checks that no event widens somebody's access in silence.
 
 use crate::security::admin_commands::Shell;
 use crate::security::sign_on::browser::Browser;
@@ -7,7 +7,7 @@ use crate::support::{Cluster, Finished, wait_for};
 use std::path::Path;
 use std::time::Duration;
 
-const PAGE: &str = include_str!("../../docs/crossings.md");
+const PAGE: &str = include_str!("../../docs/operate/crossings.md");
 const DEADLINE: Duration = Duration::from_secs(90);
 const CLAIM: &str = "highwater.oidc.groups.claim";
 const DENIAL: &str = "Group:interns may not read topic pay";

@@ -1,4 +1,4 @@
-//! Plays each cell of the table in docs/crossings.md on real nodes.
+//! Plays each cell of the table in docs/operate/crossings.md on real nodes.
 //!
 //! Every kind of state changes twice, "early" and "late". A survivor, a backup or a mirror that is behind has only the
 //! early change. After the event, the number of changes that are left must be the one that the cell names.
@@ -10,7 +10,7 @@ pub mod site;
 use kinds::KINDS;
 use site::Site;
 
-const PAGE: &str = include_str!("../../docs/crossings.md");
+const PAGE: &str = include_str!("../../docs/operate/crossings.md");
 /// The word of a cell, by the number of changes that are left.
 const OUTCOMES: [&str; 3] = ["gone", "older", "kept"];
 

@@ -1,4 +1,4 @@
-//! Types the commands of `docs/coming-from-kafka.md`.
+//! Types the commands of `docs/start/coming-from-kafka.md`.
 
 use super::blocks;
 use super::reader::Reader;
@@ -11,7 +11,7 @@ fn the_commands_for_kafkas_settings_work_as_they_stand() {
     // The page's ports are free on a loopback address that only this test has.
     let block: u16 = reader.bootstrap().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
     let host = format!("127.{}.{}.1", block / 256, block % 256);
-    let page = include_str!("../../docs/coming-from-kafka.md").replace("127.0.0.1", &host);
+    let page = include_str!("../../docs/start/coming-from-kafka.md").replace("127.0.0.1", &host);
     let mut blocks = blocks(&page);
     // `mirror/variants.rs` plays these, with Apache Kafka.
     blocks.retain(|block| !block.mark.starts_with("moves: "));

@@ -1,6 +1,6 @@
 //! Types the commands of the manual as a reader does, and compares its table of Kafka APIs with the build.
 //!
-//! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of `docs/operate/` that no test can
+//! A block of commands below `<!-- runs: NAME -->` runs as it stands. A block of a task page that no test can
 //! run has the mark `<!-- cannot run: REASON -->`.
 
 mod from_kafka;
@@ -43,7 +43,11 @@ fn rows(table: &str, node: u16) -> Vec<Vec<&str>> {
 /// Checks what the page promises about a block. The second argument is the output of its commands.
 type Check = fn(&Reader, &str);
 
-/// The blocks of `docs/operate/`, in an order that works on the cluster that `docs/operations.md` starts.
+/// The pages of `docs/operate/` whose commands share one cluster. The other pages have tests of their own.
+const TASK_PAGES: &str = "README backup brokers checklist configs damaged-partitions declare disks full-disk hold \
+    no-quorum probes replace-disk restart restore secure topics transactions voters";
+
+/// The blocks of these pages, in an order that works on the cluster that `docs/operate/README.md` starts.
 const OPERATIONS: [(&str, Check); 20] = [
     ("rolling restart", |_, output| {
         assert_eq!(output.matches(" is ready at ").count(), 4, "four nodes start again");
@@ -111,10 +115,8 @@ const OPERATIONS: [(&str, Check); 20] = [
 
 #[test]
 fn the_commands_of_the_operations_page_work_as_they_stand() {
-    let mut pages = include_str!("../../docs/operations.md").to_string();
-    for page in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate")).expect("a directory") {
-        pages += &std::fs::read_to_string(page.expect("a page").path()).expect("text");
-    }
+    let path = |name| format!("{}/docs/operate/{name}.md", env!("CARGO_MANIFEST_DIR"));
+    let pages: String = TASK_PAGES.split(' ').map(|name| std::fs::read_to_string(path(name)).expect(name)).collect();
     let blocks = blocks(&pages);
     let (run, others): (Vec<_>, Vec<_>) = blocks.iter().partition(|block| block.mark.starts_with("runs: "));
     for block in others {
@@ -154,7 +156,7 @@ fn the_commands_of_the_operations_page_work_as_they_stand() {
 fn the_commands_of_the_balance_page_work_as_they_stand() {
     let reader = Reader::new(3, serde_json::json!({ "broker.session.timeout.ms": LONG_SESSION_MS }));
     reader.run("highwater dev --detach; highwater topic create orders --partitions 8");
-    for block in blocks(include_str!("../../docs/balance.md")) {
+    for block in blocks(include_str!("../../docs/operate/balance.md")) {
         let output = reader.run(&block.commands);
         for said in block.commands.lines().filter_map(|line| Some(line.split_once(" # ")?.1)) {
             assert!(output.contains(said), "'{}' does not say '{said}':\n{output}", block.mark);
@@ -168,7 +170,7 @@ fn the_commands_of_the_balance_page_work_as_they_stand() {
 fn the_commands_of_the_pages_on_queues_and_delays_work_as_they_stand() {
     let reader = Reader::new(1, serde_json::json!({ "offsets.topic.num.partitions": "1" }));
     reader.run("highwater dev --detach");
-    let pages = [include_str!("../../docs/queues.md"), include_str!("../../docs/delays.md")];
+    let pages = [include_str!("../../docs/develop/queues.md"), include_str!("../../docs/develop/delays.md")];
     for block in pages.into_iter().flat_map(blocks).filter(|block| block.mark.starts_with("runs: ")) {
         let output = reader.run(&block.commands);
         for said in block.commands.lines().filter_map(|line| Some(line.split_once(" # ")?.1)) {
@@ -181,7 +183,7 @@ fn the_commands_of_the_pages_on_queues_and_delays_work_as_they_stand() {
 fn the_commands_of_the_schemas_page_print_what_it_shows() {
     let reader = Reader::new(1, serde_json::json!({}));
     reader.run("highwater dev --detach");
-    let blocks = blocks(include_str!("../../docs/schemas.md"));
+    let blocks = blocks(include_str!("../../docs/develop/schemas.md"));
     for pair in blocks.windows(2).filter(|pair| pair[0].mark.starts_with("runs: ")) {
         let output = reader.run(&pair[0].commands);
         assert!(output.contains(&pair[1].commands), "'{}' prints:\n{output}", pair[0].mark);
@@ -231,7 +233,7 @@ fn the_quick_start_of_the_readme_works_as_it_stands() {
 fn the_table_of_versions_is_current() {
     const BEGIN: &str = "<!-- versions -->\n";
     const END: &str = "<!-- /versions -->\n";
-    let page = include_str!("../../docs/compatibility.md");
+    let page = include_str!("../../docs/reference/compatibility.md");
     let (before, rest) = page.split_once(BEGIN).expect("the page has the mark <!-- versions -->");
     let (table, after) = rest.split_once(END).expect("the table ends with <!-- /versions -->");
     let mut current = "| key | API | versions |\n|---|---|---|\n".to_string();
@@ -239,7 +241,7 @@ fn the_table_of_versions_is_current() {
         writeln!(current, "| {} | {} | {}–{} |", api.key, api.name, api.min, api.max).expect("a string grows");
     }
     if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/compatibility.md");
         std::fs::write(path, format!("{before}{BEGIN}{current}{END}{after}")).expect("the page is written");
         return;
     }
@@ -248,7 +250,7 @@ fn the_table_of_versions_is_current() {
     };
     assert!(
         table == current,
-        "docs/compatibility.md differs from the versions that brokers serve.\nOnly in the page:\n{}\n\
+        "docs/reference/compatibility.md differs from the versions that brokers serve.\nOnly in the page:\n{}\n\
          Missing there:\n{}\nGOLDEN=write cargo test --test integration table_of_versions writes the table anew.",
         only_in(table, &current),
         only_in(&current, table)

@@ -67,18 +67,18 @@ fn rules_and_dashboard_name_only_metrics_and_labels_that_exist() {
             }
         }
     }
-    for name in find_all(r"(highwater_\w+)[`{\[)]", &read("docs/alerts.md")) {
-        assert!(ALL.iter().any(|metric| metric.name == name), "docs/alerts.md: {name} does not exist");
+    for name in find_all(r"(highwater_\w+)[`{\[)]", &read("docs/operate/alerts.md")) {
+        assert!(ALL.iter().any(|metric| metric.name == name), "docs/operate/alerts.md: {name} does not exist");
     }
 }
 
 #[test]
 fn every_alert_has_a_runbook_and_passes_its_test() {
     let alerts = find_all(r"- alert: (\w+)", &read(RULES));
-    assert_eq!(alerts, find_all(r"(?m)^### (\w+)$", &read("docs/alerts.md")));
+    assert_eq!(alerts, find_all(r"(?m)^### (\w+)$", &read("docs/operate/alerts.md")));
     assert_eq!(alerts, find_all(r"- alertname: (\w+)", &read(RULE_TESTS)));
     let anchors: BTreeSet<String> = alerts.iter().map(|alert| alert.to_lowercase()).collect();
-    assert_eq!(anchors, find_all(r"runbook: docs/alerts.md#(\w+)", &read(RULES)));
+    assert_eq!(anchors, find_all(r"runbook: docs/operate/alerts.md#(\w+)", &read(RULES)));
     let Some(promtool) = tool("promtool") else { return };
     run(&promtool, &["check", "rules", path(RULES).to_str().unwrap()]).assert_ok("the check of the rules");
     run(&promtool, &["test", "rules", path(RULE_TESTS).to_str().unwrap()]).assert_ok("the tests of the rules");

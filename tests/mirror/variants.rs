@@ -1,4 +1,4 @@
-//! Moves from Apache Kafka by the commands of `docs/coming-from-kafka.md`.
+//! Moves from Apache Kafka by the commands of `docs/start/coming-from-kafka.md`.
 
 mod applications;
 mod producers;
@@ -15,7 +15,7 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-const PAGE: &str = include_str!("../../docs/coming-from-kafka.md");
+const PAGE: &str = include_str!("../../docs/start/coming-from-kafka.md");
 
 /// Runs the commands below the mark `<!-- moves: NAME -->`, with the address of this test's Kafka.
 fn play(name: &str, kafka: &ApacheKafka, here: &Cluster) -> String {

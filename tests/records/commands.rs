@@ -245,7 +245,7 @@ fn a_move_draws_a_bar_only_on_a_terminal() {
 #[test]
 fn the_commands_of_the_page_work_as_they_stand() {
     let cluster = Cluster::start("page", 1, &[]);
-    let blocks = include_str!("../../docs/command-line.md").split("```sh\n").skip(1);
+    let blocks = include_str!("../../docs/reference/command-line.md").split("```sh\n").skip(1);
     let script: String = blocks.filter_map(|block| block.split("```").next()).collect();
     let script = format!("ln -s . highwater-dev\n{script}\nhighwater consume copy -b -e | sort");
     let output = bare(&cluster, &script).assert_ok("the page").stdout();

@@ -81,11 +81,11 @@ pub fn commands() -> Lines {
             visit(command, &format!("{name} {}", command.get_name()), lines);
         }
     }
-    let mut command = highwater::program::command::Cli::command();
+    let mut command = highwater::entry::command::Cli::command();
     command.build();
     let mut lines = Lines::new();
     visit(&command, "highwater", &mut lines);
-    lines.insert(format!("{} filters the log", highwater::program::log_output::VARIABLE));
+    lines.insert(format!("{} filters the log", highwater::entry::log_output::VARIABLE));
     lines
 }
 
@@ -107,7 +107,10 @@ pub fn loggers() -> Lines {
     }
     let former = telemetry::former_names::MOVED.iter().map(|(former, _)| format!("highwater::{former}"));
     let mut lines: Lines = former.collect();
-    visit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "highwater", &mut lines);
+    // The directories that group the crates are no part of a logger's name.
+    let groups = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("src is readable");
+    let groups = groups.map(|entry| entry.expect("an entry").path()).filter(|path| path.is_dir());
+    groups.for_each(|group| visit(&group, "highwater", &mut lines));
     // The modules below a moved one move with it.
     let below_moved = telemetry::former_names::MOVED.iter().flat_map(|(former, present)| {
         let present = format!("highwater::{present}::");

@@ -8,7 +8,10 @@ use kafka_protocol::messages::{CreateDelegationTokenRequest, DescribeDelegationT
 
 /// Returns the first block of the manual that is in this language.
 fn example(language: &str) -> &'static str {
-    include_str!("../../docs/security/admin.md").split("```").find_map(|block| block.strip_prefix(language)).unwrap()
+    include_str!("../../docs/operate/security/admin.md")
+        .split("```")
+        .find_map(|block| block.strip_prefix(language))
+        .unwrap()
 }
 
 #[test]

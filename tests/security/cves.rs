@@ -1,4 +1,4 @@
-//! Gives a node the kinds of input that broke other brokers. docs/security.md lists the vulnerability behind each test.
+//! Gives a node the kinds of input that broke other brokers. docs/operate/security/README.md lists the vulnerability behind each test.
 
 use crate::security::fixture::*;
 use crate::support::run;
@@ -207,10 +207,10 @@ fn near_misses(secret: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 #[test]
 fn each_check_of_a_secret_calls_that_comparison() {
     for (file, function, comparison) in [
-        ("src/security/sasl/keys.rs", "matches_password", "are_equal("),
-        ("src/security/sasl/scram.rs", "verify", "keys::are_equal("),
-        ("src/security/sasl/tokens.rs", "find", "keys::are_equal("),
-        ("src/admin_api/tokens.rs", "find", "keys::are_equal("),
+        ("src/access/security/sasl/keys.rs", "matches_password", "are_equal("),
+        ("src/access/security/sasl/scram.rs", "verify", "keys::are_equal("),
+        ("src/access/security/sasl/tokens.rs", "find", "keys::are_equal("),
+        ("src/access/admin_api/tokens.rs", "find", "keys::are_equal("),
     ] {
         let source = source(file);
         let body = source.split("fn ").find(|item| item.split(['(', '<']).next() == Some(function));
@@ -220,7 +220,7 @@ fn each_check_of_a_secret_calls_that_comparison() {
 
 #[test]
 fn each_vulnerability_in_the_manual_names_a_test_that_exists() {
-    let page = source("docs/security.md");
+    let page = source("docs/operate/security/README.md");
     let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| CVE-")).collect();
     assert!(!rows.is_empty(), "the table of vulnerabilities is missing");
     for row in rows {

@@ -1,4 +1,4 @@
-//! Runs the workers and senders of docs/workers.md against slow jobs, back-off, revival, delays and order by key.
+//! Runs the workers and senders of docs/develop/workers.md against slow jobs, back-off, revival, delays and order by key.
 //!
 //! Three workers of one client append to one log, so it orders their lines `TIME_MS started|finished JOB`. A job is
 //! `NAME MILLISECONDS`, and fails if the second word is no number.

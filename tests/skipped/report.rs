@@ -18,7 +18,7 @@ fn main() -> io::Result<()> {
     for (test, reason) in lines.lines().filter_map(|line| line.split_once('\t')) {
         by_reason.entry(reason).or_default().insert(test);
     }
-    println!("\nTests marked `ignored` are long, or need a setup by hand; see docs/development.md.");
+    println!("\nTests marked `ignored` are long, or need a setup by hand; see docs/internals/development.md.");
     if by_reason.is_empty() {
         println!("No other test was skipped.");
         return Ok(());
@@ -29,6 +29,6 @@ fn main() -> io::Result<()> {
         println!("{:>5}  {reason} ({})", tests.len(), Vec::from_iter(modules).join(", "));
     }
     let kept = path.with_file_name("skipped.txt");
-    println!("{} names each test. docs/install.md lists the tools for the tests.", kept.display());
+    println!("{} names each test. docs/start/install.md lists the tools for the tests.", kept.display());
     fs::rename(path, kept)
 }

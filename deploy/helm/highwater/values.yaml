@@ -1,4 +1,4 @@
-# docs/deploy/kubernetes.md explains these values. values.schema.json refuses unknown ones.
+# docs/operate/deploy/kubernetes.md explains these values. values.schema.json refuses unknown ones.
 
 # The number of brokers. Pod N is node N. Change it with `helm upgrade`, never with
 # `kubectl scale`: only the chart's hooks empty a broker before its pod ends.
@@ -30,7 +30,7 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# Broker configs under Kafka's names, such as `num.partitions: 6`. See docs/configuration.md.
+# Broker configs under Kafka's names, such as `num.partitions: 6`. See docs/reference/configuration.md.
 config: {}
 # Variables of the node's container, such as HIGHWATER_LOG, or a config that comes from a Secret.
 extraEnv: []
@@ -54,7 +54,7 @@ persistence:
   extraDisks: []
 
 # There is no CPU limit, because it would stall a node for whole periods. A node keeps within its memory limit, and uses
-# the rest of it as page cache; see docs/sizing.md.
+# the rest of it as page cache; see docs/operate/deploy/sizing.md.
 resources:
   requests:
     cpu: 500m

@@ -11,7 +11,7 @@ from harness.pods import guard, named, pod
 from harness.shell import sh, step, wait_for
 
 CHART = "deploy/helm/highwater"
-MANUAL = "docs/deploy/kubernetes.md"
+MANUAL = "docs/operate/deploy/kubernetes.md"
 HOST = f"highwater.{api.NAMESPACE}.svc.cluster.local"
 SERVICE = f"{HOST}:9092"
 PARTITIONS = 8

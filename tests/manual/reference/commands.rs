@@ -4,7 +4,7 @@ use super::Part;
 use super::markdown::{code, code_block, code_list, link, paragraph, sentence, table, text};
 use clap::builder::{PossibleValue, StyledStr};
 use clap::{Arg, ArgAction, Command, CommandFactory};
-use highwater::program::command::Cli;
+use highwater::entry::command::Cli;
 
 /// The heading of the options that the page lists only once.
 const GLOBAL: &str = "Global options";

@@ -1,4 +1,4 @@
-//! The tables of `docs/metrics.md`.
+//! The tables of `docs/reference/metrics.md`.
 
 use super::Part;
 use super::markdown::{code, code_list, table, text};

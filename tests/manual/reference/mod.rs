@@ -62,5 +62,5 @@ fn the_page_of_the_grpc_api_is_current() {
 
 #[test]
 fn the_tables_of_metrics_are_current() {
-    check_page("docs/metrics.md", &metrics::parts());
+    check_page("docs/reference/metrics.md", &metrics::parts());
 }

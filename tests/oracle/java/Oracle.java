@@ -40,7 +40,7 @@ public final class Oracle {
     private Oracle(String[] arguments) throws IOException {
         Path directory = Path.of(arguments[0]);
         requests = Script.yaml(Files.readString(directory.resolve("requests.yaml")));
-        known = new Known(directory.resolve("known.txt"), directory.resolve("../../docs/compatibility.md"));
+        known = new Known(directory.resolve("known.txt"), directory.resolve("../../docs/reference/compatibility.md"));
         kafka = new Script.Broker(Integer.parseInt(arguments[1]), versions, Field.NODES.objectNode());
         highwater = new Script.Broker(Integer.parseInt(arguments[2]), versions, Field.NODES.objectNode());
         options = List.of(arguments);

@@ -1,4 +1,4 @@
-//! The rights that each API needs, with a request that exercises them. docs/security/acls.md has the same table.
+//! The rights that each API needs, with a request that exercises them. docs/operate/security/acls.md has the same table.
 
 use super::requests::*;
 use super::stage::{CLUSTER, Right, grant};

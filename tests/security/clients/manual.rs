@@ -1,4 +1,4 @@
-//! Runs the commands of docs/security.md and docs/security/sign-on.md on `highwater dev --secure`. Clients, Streams and
+//! Runs the commands of docs/operate/security/README.md and docs/operate/security/sign-on.md on `highwater dev --secure`. Clients, Streams and
 //! Connect then use the settings files and the ACLs that those commands made, and nothing more.
 
 use super::program::Library;
@@ -8,8 +8,10 @@ use crate::support::process::Process;
 use crate::support::{Cluster, HIGHWATER, have, programs, shell, wait_for};
 use serde_json::json;
 
-const PAGE: &str =
-    concat!(include_str!("../../../docs/security.md"), include_str!("../../../docs/security/sign-on.md"));
+const PAGE: &str = concat!(
+    include_str!("../../../docs/operate/security/README.md"),
+    include_str!("../../../docs/operate/security/sign-on.md")
+);
 
 #[test]
 fn the_quick_start_and_all_written_settings_files_work() {

@@ -3,7 +3,7 @@
 //! ```text
 //! logins ─→ settings (one file for each case) ─→ program (one process for each library)
 //! tools: kafka-acls, kafka-configs, kafka-delegation-tokens
-//! manual: the commands of docs/security.md, with Streams and Connect
+//! manual: the commands of docs/operate/security/README.md, with Streams and Connect
 //! ```
 
 mod logins;

@@ -50,7 +50,8 @@ fn no_response_and_no_page_has_a_hidden_name() {
     let token = bearer(&stage.provider.token("ann", &["team"]));
     let mut browser = stage.signed_on("ann", &["team"]);
 
-    let templates = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/templates/pages")).unwrap();
+    let templates =
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/ports/console/templates/pages")).unwrap();
     let pages =
         BTreeSet::from_iter(templates.map(|file| file.unwrap().file_name().to_str().unwrap().replace(".html", "")));
     assert_eq!(

@@ -53,7 +53,7 @@ pub async fn progress(run: &Run, broken: Option<i32>) {
     }
 }
 
-/// Names the limit of docs/reliability.md that stalls a client with these needs while a node stays broken.
+/// Names the limit of docs/reference/reliability.md that stalls a client with these needs while a node stays broken.
 fn known_limit(
     run: &Run,
     needs: &Needs,

@@ -1,5 +1,5 @@
 //! The records that were sent, and all that the next shift must find of them. Each event changes these promises as
-//! docs/crossings.md says.
+//! docs/operate/crossings.md says.
 
 use crate::clients::reader::Record;
 use crate::cluster::Cluster;

@@ -26,7 +26,7 @@ pub async fn change(group: Rc<Group>) {
     }
 }
 
-/// Waits until the internal topics exist, and the members have the tasks that docs/streams-groups.md promises.
+/// Waits until the internal topics exist, and the members have the tasks that docs/develop/streams-groups.md promises.
 pub async fn wait_for_tasks(group: &Group, seats: &[Rc<Seat>], checker: &Client) {
     let standbys = *checker.chance().choose(&[0, 1, 1, 2]);
     within(PROGRESS_MAX, "the members did not get their tasks", async || {
