@@ -1,9 +1,11 @@
-# docs/operate/deploy/kubernetes.md explains these values. values.schema.json refuses unknown ones.
+# The comments here explain the values, and docs/operate/deploy/kubernetes.md shows the usual tasks.
+# values.schema.json refuses unknown values.
 
 # The number of brokers. Pod N is node N. Change it with `helm upgrade`, never with
 # `kubectl scale`: only the chart's hooks empty a broker before its pod ends.
 replicas: 3
 # The first pods also vote on the metadata: 3, 5 or 7. With fewer pods, the largest odd number of them votes.
+# A new cluster forms only when all its voters run. Changing their number later restarts all pods in turn.
 voters: 3
 # The id of the cluster, or `any`: pods with empty volumes then never form a new cluster. Default: `any`, from the time
 # at which the guard has seen a ready pod.
@@ -12,6 +14,7 @@ existingCluster: ""
 controllers:
   # Runs the voters in pods of their own, as nodes 1000, 1001 and so on. It cannot change after the installation.
   dedicated: false
+  # The volume and the resources of each dedicated controller. The other values apply to both kinds of pods.
   persistence:
     size: 5Gi
     # Default: persistence.storageClass.
@@ -26,6 +29,7 @@ image:
   repository: highwater
   # Default: the chart's appVersion.
   tag: ""
+  # For all containers that run this image.
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
@@ -34,9 +38,10 @@ image:
 config: {}
 # Variables of the node's container, such as HIGHWATER_LOG, or a config that comes from a Secret.
 extraEnv: []
+# Further volumes of each node's pod, and their mounts in the node's container.
 extraVolumes: []
 extraVolumeMounts: []
-# Further containers in each node's pod. One without a securityContext gets the one below.
+# Further containers and init containers in each node's pod. One without a securityContext gets the one below.
 sidecars: []
 initContainers: []
 
@@ -64,6 +69,8 @@ limitMemory: true
 
 # `required` puts each pod on a Kubernetes node of its own. `preferred` also starts on fewer nodes.
 antiAffinity: required
+# These have Kubernetes' usual meaning. They apply to the pods of the nodes, the guard and the hooks,
+# but hooks that check nothing ignore nodeAffinity.
 nodeAffinity: {}
 nodeSelector: {}
 tolerations: []
@@ -74,6 +81,7 @@ podAnnotations: {}
 # Spreads the pods over zones, and makes each pod's zone its rack. Needs a ClusterRole that reads nodes.
 racks:
   enabled: false
+  # The label of a Kubernetes node that names its zone.
   nodeLabel: topology.kubernetes.io/zone
 
 updates:
@@ -88,6 +96,7 @@ disruptionBudget:
   enabled: true
 # The pause of a rolling update after a pod is in sync. Its leaderships return meanwhile.
 minReadySeconds: 10
+# The time in which a stopping node hands its leaderships over and closes its logs, before Kubernetes kills it.
 terminationGracePeriodSeconds: 60
 # How long the cluster's DNS caches keep an address. A new pod stays hidden from clients until they have expired.
 dnsCacheSeconds: 30
@@ -128,12 +137,15 @@ external:
   # None, NodePort or LoadBalancer.
   type: None
   # The name that each broker advertises, such as kafka-{id}.example.com. Default: the address that Kubernetes assigns.
+  # With NodePort, that is the ExternalIP of the pod's Kubernetes node, or else its InternalIP.
   host: ""
   # The NodePort of the bootstrap Service. Pod N gets this number + 1 + N. Default: Kubernetes chooses.
   firstNodePort: 0
   # For the pods' Services. {id} in a value becomes the pod's number.
   annotations: {}
+  # For the bootstrap Service.
   bootstrapAnnotations: {}
+  # The address ranges that may reach the load balancers. Needs the type LoadBalancer.
   loadBalancerSourceRanges: []
   # A Secret with tls.crt and tls.key for this listener alone, for example from a public CA.
   tlsSecretName: ""
@@ -156,12 +168,14 @@ tls:
   betweenNodes: require
   # With an issuerRef, the chart asks cert-manager to write the Secret.
   certManager:
+    # Such as {name: my-ca, kind: Issuer}. The issuer must fill ca.crt.
     issuerRef: {}
+    # Further names for the certificate, such as the one from which outside clients bootstrap.
     extraDnsNames: []
 
 admin:
   # A Secret with tokens under the keys `admin` and, optionally, `operator`, `viewer` and `records`. It protects the
-  # admin port, and needs tls.secretName.
+  # admin port, and needs tls.secretName. The token `records` is a viewer that may also read records.
   tokenSecretName: ""
   # Further host names under which browsers open the console, for example that of a proxy.
   consoleHosts: []
@@ -191,7 +205,7 @@ signOn:
   clientSecret:
     secretName: ""
     key: secret
-  # A Secret with the issuer's CA, if that is not a public one.
+  # A Secret with the issuer's CA, if that is not a public one. The nodes trust it for a bucket too.
   ca:
     secretName: ""
     key: ca.crt
@@ -204,8 +218,12 @@ schemaRegistry:
 ingress:
   # The console's name, such as highwater.example.com. Without it there is no Ingress.
   host: ""
+  # The IngressClass, such as nginx.
   className: ""
   # With admin.tokenSecretName, tell the Ingress controller here that the backend speaks HTTPS.
+  # Also turn its buffering off. For ingress-nginx:
+  #   nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+  #   nginx.ingress.kubernetes.io/proxy-buffering: "off"
   annotations: {}
   # A Secret with the certificate for browsers.
   tlsSecretName: ""
@@ -243,16 +261,19 @@ apply:
 
 # Both need the Prometheus Operator. `labels` must match the selectors of your Prometheus.
 monitoring:
+  # Scrapes all pods, also unready ones. On a protected admin port it uses the token `viewer`.
   serviceMonitor:
     enabled: false
     interval: 15s
     labels: {}
+  # Loads the alert rules of docs/operate/alerts.md.
   rules:
     enabled: false
     # The rules watch this Prometheus job in the release's namespace. Default: the ServiceMonitor's job, or else all.
     job: ""
     labels: {}
 
+# The DNS domain of the Kubernetes cluster. The nodes' names end with it.
 clusterDomain: cluster.local
 # The prefix of all objects' names. Default: the release's name, with -highwater unless it has that word.
 fullnameOverride: ""
