@@ -20,7 +20,9 @@
 //!   kafka cluster                  · requests of Kafka's clients; requests of other nodes
 //!   client_metrics                 · the metrics that clients push
 //! coordination/   the work that nodes do together
-//!   group share transaction mirror · groups; records of share groups; transactions; links to other clusters
+//!   group transaction mirror       · groups and their offsets; transactions; links to other clusters
+//!   share schedule                 · the records of share groups; delayed records
+//!   transfer                       · copies records to another partition exactly once
 //!   replica controller registry    · copies of a partition; decisions for the whole cluster; schemas
 //! access/         who may connect, and do how much
 //!   client admin_api               · connections to other nodes; roles and rules of both ends of the admin API

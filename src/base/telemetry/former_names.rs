@@ -68,13 +68,19 @@ pub const MOVED: &[(&str, &str)] = &[
     ("replica::partition::tier_copy", "replica::partition::tier"),
     ("replica::role", "replica::partition::flush"),
     ("replica::role", "replica::partition::roles"),
+    ("share::schedule", "schedule"),
     ("traffic", "admin::traffic"),
     ("transaction::batcher", "client::batcher"),
     ("transaction::table", "transaction::loading"),
 ];
 
 /// Modules that have left a module which still exists. A directive for the whole of that module still covers them.
-const SPLIT_OFF: &[(&str, &str)] = &[("kafka", "telemetry::refusals::report"), ("replica", "client::batcher")];
+const SPLIT_OFF: &[(&str, &str)] = &[
+    ("kafka", "telemetry::refusals::report"),
+    ("replica", "client::batcher"),
+    ("share", "schedule"),
+    ("share", "transfer"),
+];
 
 /// Adds to a filter, for each directive about a former name, the same directives for the present names. They come
 /// first, so a directive of the filter itself about a present name still wins.

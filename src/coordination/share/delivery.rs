@@ -1,6 +1,5 @@
 //! The batches and locks of one partition, on their way into a response.
 
-use super::lookup::is_intact;
 use super::partition::SharePartition;
 use super::types::Acquired;
 use super::window::{Stretch, Window};
@@ -12,6 +11,7 @@ use highwater_records::batch::{self, BatchAt};
 use highwater_records::leased;
 use highwater_records::retain::{Retained, is_countable, retain, retain_ranges};
 use highwater_records::scan::KeyMemory;
+use highwater_transfer::lookup::is_intact;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};

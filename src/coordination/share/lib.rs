@@ -1,5 +1,4 @@
-//! The records of share groups (KIP-932) and of schedule topics, on the leader of each partition. Members belong to
-//! `group/share/`.
+//! The records of share groups (KIP-932), on the leader of each partition. Members belong to `group/share/`.
 //!
 //! ```text
 //! ShareFetch ─→ manager ─→ fetch ─→ partition ─→ read_ahead: batches from the log ─→ machine: lock their records
@@ -21,11 +20,8 @@
 //! | `driver` | a share partition's task: loads and stores the state, ends locks and back-offs, runs the next two |
 //! | `dead_letters/` | appends dead records to the dead-letter topic of their group |
 //! | `redrive` | makes dead records available again |
-//! | `schedule/` | delivers the records of schedule topics when they are due |
-//! | `transfer` | appends records to another partition exactly once, for those three |
 //! | `receipts` | the letters and copies that their target may still lose; pure |
 //! | `memory` | the sizes of the state, and the limits that the node's budget affords |
-//! | `lookup` | reads single records of the log |
 //! | `state_client` | ReadShareGroupState and WriteShareGroupState |
 //! | `manager` | all share partitions and sessions of this broker |
 
@@ -41,7 +37,6 @@ pub mod fetch;
 #[cfg(test)]
 mod golden;
 mod key_lines;
-mod lookup;
 mod machine;
 pub mod manager;
 mod memory;
@@ -53,10 +48,8 @@ mod read_ahead;
 mod receipts;
 mod redrive;
 mod runs;
-pub mod schedule;
 pub mod sessions;
 mod state_client;
 mod stored;
-mod transfer;
 pub mod types;
 mod window;

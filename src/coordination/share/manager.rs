@@ -7,7 +7,6 @@ use super::error::{SessionError, ShareError};
 use super::memory::{PARTITION_BYTES, Turns};
 use super::partition::{BrokerUsage, Confirmation, SharePartition};
 use super::redrive::{Redriver, SchemaCheck};
-use super::schedule::schedules::Schedules;
 use super::sessions::{SessionKey, SessionUpdate, Sessions};
 use super::state_client::StateClient;
 use super::types::{Rules, ShareStatistics, ShareTotals};
@@ -45,7 +44,6 @@ type OfGroup = BTreeMap<TopicPartition, Arc<SharePartition>>;
 
 struct Manager {
     local_partitions: LocalPartitions,
-    schedules: Arc<Schedules>,
     driver: Driver,
     /// Runs the drivers, whichever thread loads a share partition.
     runtime: Handle,
@@ -60,7 +58,6 @@ impl Shares {
         let defaults = ShareDefaults::of(&config.kafka);
         let states = StateClient::new(Arc::new(Peers::of(quorum.clone())));
         let peers = Arc::new(Peers::of(quorum.clone()));
-        let schedules = Schedules::new(config.clone(), quorum.clone(), local_partitions.clone(), peers.clone());
         let dead_letters = DeadLetterWriter::new(config.clone(), peers.clone(), controller);
         let redriver = Redriver::new(config.clone(), peers, fits_schemas);
         let sessions = Mutex::new(Sessions::new(defaults.sessions_max, pool(Share::Queues)));
@@ -80,17 +77,12 @@ impl Shares {
         };
         Shares(Arc::new(Manager {
             local_partitions,
-            schedules,
             driver,
             runtime: Handle::current(),
             usage: Arc::default(),
             sessions,
             loaded: Mutex::default(),
         }))
-    }
-
-    pub fn schedules(&self) -> &Arc<Schedules> {
-        &self.0.schedules
     }
 
     pub fn rules(&self, image: &Image, group: &str) -> Rules {

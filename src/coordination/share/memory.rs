@@ -1,8 +1,8 @@
-//! The memory of the state of share groups and schedules, and the order in which they give way.
+//! The memory of the state of share groups, and the order in which the users of its pool give way.
 //!
 //! | used part of the pool | effect |
 //! |---|---|
-//! | a quarter | schedules move their indexes to the log early |
+//! | a quarter | schedules move their indexes to the log early (`schedule/scheduler.rs`) |
 //! | half | idle share partitions are unloaded; those with many waiting records take no new ones |
 //! | seven eighths | share partitions take turns in memory; members can still open sessions |
 //! | all | new sessions are refused; share partitions take ever fewer records at a time |
@@ -67,10 +67,6 @@ impl Turns {
         let turn = now.saturating_duration_since(first).as_secs() / TURN.as_secs();
         BuildHasherDefault::<DefaultHasher>::new().hash_one((key, turn)).is_multiple_of(2)
     }
-}
-
-pub(crate) fn must_schedules_yield(pool: &Pool) -> bool {
-    pool.used() > pool.limit() / 4
 }
 
 /// Lowers a group's limits to those that the pool affords for a partition with `waiting` records.

@@ -1,7 +1,6 @@
 //! Keeps the next batches of a share partition in memory, so that many small fetches share one read of the log.
 
 use super::error::ShareError;
-use super::lookup::intact_batches;
 use super::runs::Runs;
 use super::types::Rules;
 use super::window::Window;
@@ -14,6 +13,7 @@ use highwater_records::compression::Compression;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
 use highwater_replica::request::ReadRequest;
+use highwater_transfer::lookup::intact_batches;
 use std::collections::VecDeque;
 
 /// The bytes of a read of new records.

@@ -5,11 +5,9 @@
 
 use super::dead_letters::letter::{Origin, Payload};
 use super::error::ShareError;
-use super::lookup::for_each_head;
 use super::machine::dead::Revival;
 use super::partition::SharePartition;
 use super::receipts::{self, Receipt};
-use super::transfer::{self, SendError, Series};
 use super::types::KeyHash;
 use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
@@ -37,6 +35,9 @@ use highwater_security::acl::resource::Resource;
 use highwater_security::acl::settings::AclSettings;
 use highwater_security::groups::Groups;
 use highwater_security::identity::Identity;
+use highwater_transfer::calls::{self, SendError};
+use highwater_transfer::lookup::for_each_head;
+use highwater_transfer::series::{self, Series};
 use highwater_wire::dead_letters::{REDRIVE_GROUP_HEADER, REDRIVE_OFFSET_HEADER};
 use highwater_wire::error_code::{self, ErrorCode};
 use std::collections::BTreeMap;
@@ -307,7 +308,7 @@ impl Redriver {
         step: &Transfer,
         series: &mut Series,
     ) -> Result<(), StepError> {
-        let mut places = transfer::offsets_of(step);
+        let mut places = series::offsets_of(step);
         // A letter that is not used any more was lost by its partition.
         places.retain(|at| unused_from(&progress, &progress.copies_source, at.0).start > at.0);
         let sent = match partition_of(&progress.copies_source) {
@@ -367,7 +368,7 @@ impl Redriver {
         partition: TopicPartition,
         offsets: Range<Offset>,
     ) -> Result<(Vec<Letter>, Offset), StepError> {
-        let response = transfer::fetch(&self.peers, partition, offsets.start, FETCH_BYTES).await;
+        let response = calls::fetch(&self.peers, partition, offsets.start, FETCH_BYTES).await;
         let bytes = match response.map_err(|error| StepError::Letters(error.to_string()))? {
             (0, Some(data)) => data.records.unwrap_or_default(),
             (code, Some(data))

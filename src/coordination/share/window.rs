@@ -3,7 +3,6 @@
 //! Markers, aborted records and the gaps of compaction have none. The broker skips them, so they use up no lock and no
 //! delivery attempt.
 
-use super::lookup::Aborted;
 use super::types::KeyHash;
 use bytes::Bytes;
 use highwater_ids::*;
@@ -11,6 +10,7 @@ use highwater_log::partition::reader::Chunk;
 use highwater_records::batch::{self, BatchAt};
 use highwater_records::error::RecordError;
 use highwater_records::scan::{KeyMemory, scan};
+use highwater_transfer::lookup::Aborted;
 use std::ops::Range;
 
 /// A window ends after this many keys, however well its batches are compressed.

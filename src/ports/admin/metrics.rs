@@ -101,6 +101,7 @@ impl Metrics {
         write_lags(&page, &lags, self.lag_lines_max, clock::wall_ms());
         write_groups(&page, &self.parts.groups.get().map(Coordinator::gauges).unwrap_or_default());
         queues::write(&page, self.parts.shares.get(), &image, self.lag_lines_max);
+        queues::write_schedules(&page, &self.parts.schedules, self.lag_lines_max);
         write_transactions(&page, self.parts.transactions.get());
         mirrors::write(&page, &self.parts.mirror_copier, &image);
         highwater_quota::counts::write(&page);

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 
 /// Returns the partitions of these schedule topics that this broker leads.
 pub(crate) fn local(parts: &AdminParts, topics: &[String]) -> DescribeQueuesResponse {
-    let (image, all) = (parts.image(), parts.shares.get().map(|shares| shares.schedules().statistics()));
-    let wanted = all.into_iter().flatten().filter(|led| topics.iter().any(|topic| **topic == *led.topic));
+    let (image, all) = (parts.image(), parts.schedules.statistics());
+    let wanted = all.into_iter().filter(|led| topics.iter().any(|topic| **topic == *led.topic));
     DescribeQueuesResponse { schedules: wanted.map(|led| queues::schedule(led, &image)).collect(), queues: Vec::new() }
 }
 

@@ -4,7 +4,7 @@ use super::states::ReplicaClient;
 use futures::future::join_all;
 use highwater_ids::BrokerId;
 use highwater_proto::cluster::ReadClockRequest;
-use highwater_share::schedule::schedules::Schedules;
+use highwater_schedule::schedules::Schedules;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -52,6 +52,7 @@ use highwater_registry::{Registry, validation};
 use highwater_replica::canary::report::Canary;
 use highwater_replica::config::ReplicaConfig;
 use highwater_replica::local_partitions::{LocalPartitions, LocalPartitionsParts};
+use highwater_schedule::schedules::Schedules;
 use highwater_security::sasl;
 use highwater_security::sasl::logins::Logins;
 use highwater_share::manager::{ShareParts, Shares};
@@ -122,6 +123,7 @@ impl StartedParts {
         let client_metrics = Arc::new(Collector::new(&self.config.kafka));
         let leadership = LeadershipProof::new(self.config.node_id, node.quorum.clone(), channel.clone());
         let registry = Registry::new(self.config.clone(), node.quorum.clone(), channel.clone(), leadership.clone());
+        let schedules = Schedules::new(self.config.clone(), node.quorum.clone(), local_partitions.clone());
         let other_nodes = share_leaders.clone();
         let admin_address_of = admin_address_lookup(&node.quorum);
         let parts = AdminParts {
@@ -137,6 +139,7 @@ impl StartedParts {
             groups: local_groups.clone(),
             mirror_copier: self.start_mirror_copier(&mirrors, &node.quorum, channel.clone(), &local_groups, &registry),
             registry: registry.clone(),
+            schedules: schedules.clone(),
             shares: local_shares.clone(),
             transactions: local_transactions.clone(),
             quorum: node.quorum.clone(),
@@ -207,8 +210,8 @@ impl StartedParts {
         });
         let _ = local_shares.set(shares.clone());
         let stop = self.ports_stop.subscribe();
-        tokio::spawn(shares.schedules().clone().run(stop.clone()));
-        tokio::spawn(clocks::run(shares.schedules().clone(), share_leaders.clone(), stop.clone()));
+        tokio::spawn(schedules.clone().run(stop.clone()));
+        tokio::spawn(clocks::run(schedules, share_leaders.clone(), stop.clone()));
         tokio::spawn(share_loads::run(groups.clone(), node.quorum.clone(), share_leaders, stop));
         let services = Arc::new(Services {
             config: self.config.clone(),

@@ -1,11 +1,11 @@
 //! Reads the keys and values of dead records, on a thread that may block.
 
 use super::letter::{NoCopy, Payload};
-use crate::lookup::{LookupError, for_each_record};
 use highwater_ids::Offset;
 use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
+use highwater_transfer::lookup::{LookupError, for_each_record};
 
 /// Returns the payloads of the first of the ascending `offsets`: at least one, and about `bytes_max` at most.
 /// Errors pass by themselves, or with a leader that has more memory.

@@ -6,7 +6,6 @@ use super::target::{Target, TargetError, TargetTopic};
 use crate::error::ShareError;
 use crate::partition::SharePartition;
 use crate::receipts;
-use crate::transfer::{self, SendError, Series};
 use highwater_budget::{Portion, Share};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
@@ -20,6 +19,8 @@ use highwater_platform::{clock, threads};
 use highwater_proto::metadata::Transfer;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
+use highwater_transfer::calls::{self, SendError};
+use highwater_transfer::series::{self, Series};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +87,7 @@ impl DeadLetterWriter {
     pub(crate) async fn write(&self, share: &SharePartition, series: &mut Series) -> Result<Outcome, WriteError> {
         let (last, dead, confirmation) = share.update(|state| {
             let last = state.machine.extras().letters.clone();
-            let under_way = last.iter().flat_map(transfer::offsets_of).filter_map(|at| state.machine.archiving_at(at));
+            let under_way = last.iter().flat_map(series::offsets_of).filter_map(|at| state.machine.archiving_at(at));
             let dead = Some(under_way.collect::<Vec<_>>()).filter(|dead| !dead.is_empty());
             (last, dead.ok_or_else(|| state.machine.archiving(RECORDS_MAX)), share.confirmation(state))
         });
@@ -112,7 +113,7 @@ impl DeadLetterWriter {
         let TargetTopic::Ready { topic, batch_bytes_max } = target.check(&image, &self.node)? else {
             return self.create(target.topic).await.map(|()| Outcome::Progress);
         };
-        let repeated = last.clone().filter(|last| dead.is_ok() && transfer::goes_to(last, topic.id));
+        let repeated = last.clone().filter(|last| dead.is_ok() && series::goes_to(last, topic.id));
         let read_max = if repeated.is_some() { usize::MAX } else { batch_bytes_max.min(COPIED_BYTES_MAX) };
         let mut memory =
             self.memory.lease(if target.copies_records { 2 * COPIED_BYTES_MAX } else { records.len() << 9 }).await;
@@ -132,7 +133,7 @@ impl DeadLetterWriter {
         let partition = TopicPartition::new(topic.id, source.id.partition % count);
         let offsets = || records.iter().map(|record| record.offset);
         if !image.allows(Feature::Jobs) {
-            transfer::produce(&self.peers, partition, batch.build().map_err(SendError::from)?).await?;
+            calls::produce(&self.peers, partition, batch.build().map_err(SendError::from)?).await?;
             finish(share, &records, true);
             return Ok(Outcome::Progress);
         }

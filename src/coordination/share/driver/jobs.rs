@@ -2,12 +2,10 @@
 
 use super::{Driver, QUICK_ATTEMPTS, TICK, UntilClosed};
 use crate::dead_letters::writer::{Outcome, WriteError};
-use crate::lookup::{for_each_head, timestamp_at};
 use crate::memory;
 use crate::partition::SharePartition;
 use crate::redrive::StepError;
 use crate::runs::State;
-use crate::transfer::Series;
 use crate::types::{Holdup, KeyHash};
 use highwater_budget::{Share, pool};
 use highwater_ids::Offset;
@@ -15,6 +13,8 @@ use highwater_metadata::share_state::redrive;
 use highwater_platform::backoff::Backoff;
 use highwater_platform::{clock, simulated};
 use highwater_telemetry::limits;
+use highwater_transfer::lookup::{for_each_head, timestamp_at};
+use highwater_transfer::series::Series;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

@@ -3,10 +3,11 @@
 use super::{Driver, TICK, UntilClosed};
 use crate::partition::{PartitionState, SharePartition};
 use crate::receipts::{self, Receipt};
-use crate::transfer::{Series, is_purged, settling_time};
 use highwater_metadata::history::Continuity;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
+use highwater_transfer::series::Series;
+use highwater_transfer::settling::{is_purged, settling_time};
 use tokio::time::sleep;
 
 impl Driver {

@@ -14,6 +14,7 @@ use highwater_metadata::quorum::Quorum;
 use highwater_mirror::sync::copier::Copier;
 use highwater_registry::Registry;
 use highwater_replica::local_partitions::LocalPartitions;
+use highwater_schedule::schedules::Schedules;
 use highwater_security::sasl::logins::Logins;
 use highwater_security::tls::node::NodeTls;
 use highwater_share::manager::Shares;
@@ -62,6 +63,7 @@ pub struct AdminParts {
     pub own_health_facts: HealthFactsSource,
     pub mirror_copier: Copier,
     pub registry: Registry,
+    pub schedules: Arc<Schedules>,
     pub shares: LocalShares,
     pub transactions: LocalTransactions,
     pub quorum: Quorum,

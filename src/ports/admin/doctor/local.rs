@@ -23,6 +23,7 @@ use highwater_proto::admin::{
 use highwater_replica::canary::judge::count_recent;
 use highwater_replica::canary::report::CanaryReport;
 use highwater_replica::local_partitions::LocalPartitions;
+use highwater_schedule::schedules::Schedules;
 use highwater_security::sasl::logins::Logins;
 use highwater_security::tls::node::NodeTls;
 use highwater_telemetry::health::HealthFactsSource;
@@ -50,6 +51,7 @@ pub(crate) struct LocalNode {
     local_partitions: LocalPartitions,
     logins: Arc<Logins>,
     quorum: Quorum,
+    schedules: Arc<Schedules>,
     shares: LocalShares,
     tls: Arc<NodeTls>,
     transactions: LocalTransactions,
@@ -67,6 +69,7 @@ impl LocalNode {
             local_partitions: parts.local_partitions.clone(),
             logins: parts.logins.clone(),
             quorum: parts.quorum.clone(),
+            schedules: parts.schedules.clone(),
             shares: parts.shares.clone(),
             tls: parts.tls.clone(),
             transactions: parts.transactions.clone(),
@@ -147,7 +150,7 @@ impl LocalNode {
             .cloned()
             .collect();
         held.sort_by_key(|led| Reverse((led.is_stalled, led.blocked, led.deferred)));
-        let schedules = self.shares.get().map(|shares| shares.schedules().statistics()).unwrap_or_default();
+        let schedules = self.schedules.statistics();
         let troubled =
             schedules.into_iter().filter(|led| led.problem.is_some() || (led.late + led.held_for).as_secs() > 0);
         NodeFacts {

@@ -3,6 +3,7 @@
 use super::long_ids;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
+use highwater_schedule::schedules::Schedules;
 use highwater_share::manager::Shares;
 use highwater_telemetry::metrics as names;
 use highwater_telemetry::metrics_page::Page;
@@ -51,12 +52,11 @@ pub(crate) fn write(page: &Page, shares: Option<&Shares>, image: &Image, partiti
             page.set_with_labels(&names::SHARE_BLOCKING_OFFSET, labels, blocker.offset.0.unsigned_abs());
         }
     }
-    write_schedules(page, shares, partitions_max);
 }
 
-fn write_schedules(page: &Page, shares: Option<&Shares>, partitions_max: usize) {
-    let mut all = shares.map(|shares| shares.schedules().statistics()).unwrap_or_default();
-    page.set(&names::SCHEDULE_DELIVERED, shares.map_or(0, |shares| shares.schedules().delivered()));
+pub(crate) fn write_schedules(page: &Page, schedules: &Schedules, partitions_max: usize) {
+    let mut all = schedules.statistics();
+    page.set(&names::SCHEDULE_DELIVERED, schedules.delivered());
     page.set(&names::SCHEDULE_FAILING, all.iter().filter(|led| led.problem.is_some()).count() as u64);
     let late = all.iter().filter(|led| !led.is_paused).map(|led| led.late).max();
     page.set(&names::SCHEDULE_LATE, late.unwrap_or_default().as_secs());

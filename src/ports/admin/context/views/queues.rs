@@ -2,7 +2,7 @@
 
 use highwater_metadata::image::Image;
 use highwater_proto::admin::{BlockingRecord, LedQueue, QueueCounts, Schedule};
-use highwater_share::schedule::types::ScheduleStatistics;
+use highwater_schedule::types::ScheduleStatistics;
 use highwater_share::types::{Blocker, ShareStatistics};
 use highwater_text::words::duration;
 use std::time::Duration;

@@ -16,24 +16,24 @@ use std::ops::Range;
 const MERGED_MAX: usize = 512;
 
 /// The records in each block but a chunk's last. It is part of the stored format.
-pub(super) fn block_records() -> usize {
+pub(crate) fn block_records() -> usize {
     simulated::limit("schedule block records", 1_024) as usize
 }
 
 /// The fresh records at which a checkpoint is due.
-pub(super) fn chunk_records() -> usize {
+pub(crate) fn chunk_records() -> usize {
     block_records() * simulated::limit("schedule chunk blocks", 64) as usize
 }
 
 /// Reads the block at an offset of the log.
-pub(super) trait Blocks: FnMut(Offset) -> Result<ScheduleBlock, ScheduleError> {}
+pub(crate) trait Blocks: FnMut(Offset) -> Result<ScheduleBlock, ScheduleError> {}
 impl<F: FnMut(Offset) -> Result<ScheduleBlock, ScheduleError>> Blocks for F {}
 
 /// A due record, and the first block of its chunk unless it is fresh.
-pub(super) type Pick = (Entry, Option<i64>);
+pub(crate) type Pick = (Entry, Option<i64>);
 
 #[derive(Debug, Default)]
-pub(super) struct Index {
+pub(crate) struct Index {
     fresh: BTreeSet<Entry>,
     /// By their first blocks. Invariant: each has records left.
     chunks: BTreeMap<i64, Chunk>,
@@ -87,61 +87,61 @@ impl Chunk {
 }
 
 impl Index {
-    pub(super) fn of(chunks: Vec<ScheduleChunk>) -> Index {
+    pub(crate) fn of(chunks: Vec<ScheduleChunk>) -> Index {
         let mut index = Index::default();
         chunks.into_iter().for_each(|chunk| index.add_chunk(chunk));
         index
     }
 
-    pub(super) fn add(&mut self, entry: Entry) {
+    pub(crate) fn add(&mut self, entry: Entry) {
         self.fresh.insert(entry);
     }
 
-    pub(super) fn add_chunk(&mut self, stored: ScheduleChunk) {
+    pub(crate) fn add_chunk(&mut self, stored: ScheduleChunk) {
         let chunk = Some(Chunk { stored, block: None }).filter(|chunk| chunk.left() > 0);
         self.chunks.extend(chunk.map(|chunk| (stored.first_block, chunk)));
     }
 
-    pub(super) fn chunks(&self) -> Vec<ScheduleChunk> {
+    pub(crate) fn chunks(&self) -> Vec<ScheduleChunk> {
         self.chunks.values().map(|chunk| chunk.stored).collect()
     }
 
-    pub(super) fn fresh_count(&self) -> usize {
+    pub(crate) fn fresh_count(&self) -> usize {
         self.fresh.len()
     }
 
     /// Estimates the memory of the index. The nodes of its trees are about half full.
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let loaded: usize = self.chunks.values().filter_map(|chunk| Some(chunk.block.as_ref()?.0.capacity())).sum();
         (2 * self.fresh.len() + loaded) * size_of::<Entry>() + 2 * self.chunks.len() * size_of::<Chunk>()
     }
 
     /// Frees the blocks but for those that are needed next. The log still has them.
-    pub(super) fn unload_blocks(&mut self, spared: usize) {
+    pub(crate) fn unload_blocks(&mut self, spared: usize) {
         let mut loaded = Vec::from_iter(self.chunks.values_mut().filter(|chunk| chunk.block.is_some()));
         loaded.sort_by_key(|chunk| chunk.stored.next_due_ms);
         loaded.into_iter().skip(spared).for_each(|chunk| chunk.block = None);
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.fresh.len() + self.chunks.values().map(Chunk::left).sum::<usize>()
     }
 
     /// Returns a time before which no record is due.
-    pub(super) fn next_due_ms(&self) -> Option<i64> {
+    pub(crate) fn next_due_ms(&self) -> Option<i64> {
         let of_chunks = self.chunks.values().map(|chunk| chunk.stored.next_due_ms);
         of_chunks.chain(self.fresh.first().map(|entry| entry.due_ms)).min()
     }
 
     /// Returns an offset below which no record is pending.
-    pub(super) fn oldest(&self) -> Option<Offset> {
+    pub(crate) fn oldest(&self) -> Option<Offset> {
         let of_chunks = self.chunks.values().map(|chunk| Offset(chunk.stored.oldest));
         of_chunks.chain(self.fresh.iter().map(|entry| entry.offset)).min()
     }
 
     /// Returns the first records that are due, in their order. It may return only some of them, or none while it reads
     /// blocks. [`Index::next_due_ms`] tells whether more may be due.
-    pub(super) fn due(
+    pub(crate) fn due(
         &mut self,
         now_ms: i64,
         count_max: usize,
@@ -177,7 +177,7 @@ impl Index {
     }
 
     /// Returns up to `count_max` of the first records in the range, in any order, and the place where they end.
-    pub(super) fn upcoming(
+    pub(crate) fn upcoming(
         &self,
         Range { start, mut end }: Range<Entry>,
         count_max: usize,
@@ -213,7 +213,7 @@ impl Index {
     }
 
     /// Removes the first of the records that [`Index::due`] has just returned. Returns how many each chunk has lost.
-    pub(super) fn remove(&mut self, picks: &[Pick]) -> BTreeMap<i64, u32> {
+    pub(crate) fn remove(&mut self, picks: &[Pick]) -> BTreeMap<i64, u32> {
         let mut taken = BTreeMap::new();
         for (entry, chunk) in picks {
             match chunk {
@@ -226,7 +226,7 @@ impl Index {
     }
 
     /// Applies a step to the chunks.
-    pub(super) fn advance(&mut self, taken: &BTreeMap<i64, u32>) {
+    pub(crate) fn advance(&mut self, taken: &BTreeMap<i64, u32>) {
         for (id, count) in taken {
             let Some(chunk) = self.chunks.get_mut(id) else { continue };
             chunk.advance(*count as usize);
@@ -237,7 +237,7 @@ impl Index {
     }
 
     /// Drops the chunks that a purge has deleted, and finds out which others it has touched.
-    pub(super) fn follow_start(&mut self, log_start: Offset, blocks: &mut impl Blocks) -> Result<(), ScheduleError> {
+    pub(crate) fn follow_start(&mut self, log_start: Offset, blocks: &mut impl Blocks) -> Result<(), ScheduleError> {
         self.chunks.retain(|first_block, _| *first_block >= log_start.0);
         for chunk in self.chunks.values_mut().filter(|chunk| chunk.stored.oldest < log_start.0) {
             chunk.load(blocks)?;
@@ -247,13 +247,13 @@ impl Index {
     }
 
     /// Whether a chunk still counts records that a purge has deleted. Each checkpoint rewrites one such chunk.
-    pub(super) fn has_purged(&self, log_start: Offset) -> bool {
+    pub(crate) fn has_purged(&self, log_start: Offset) -> bool {
         self.chunks.values().any(|chunk| chunk.stored.oldest < log_start.0)
     }
 
     /// Takes out the fresh records, and those of small chunks, and returns them as the blocks of a new chunk. The
     /// caller appends the blocks, and adds the chunk. So a few records with long delays do not keep many chunks alive.
-    pub(super) fn seal(
+    pub(crate) fn seal(
         &mut self,
         log_start: Offset,
         blocks: &mut impl Blocks,

@@ -12,6 +12,8 @@
 //! The steps and the index are control records in the partition's log. So replication, truncation, repair, the bucket
 //! and links treat them like the records that they are about, and followers need to know nothing.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
+
 pub mod clock;
 mod due_records;
 mod index;

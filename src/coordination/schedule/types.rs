@@ -1,29 +1,29 @@
 //! The plain data of schedules.
 
-use crate::lookup::LookupError;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_records::error::RecordError;
 use highwater_replica::error::PartitionError;
+use highwater_transfer::lookup::LookupError;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A pending record. Records are delivered in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     pub due_ms: i64,
     pub offset: Offset,
 }
 
 impl Entry {
     /// Returns the place before all records that are due at this time.
-    pub(super) fn first_at(due_ms: i64) -> Entry {
+    pub(crate) fn first_at(due_ms: i64) -> Entry {
         Entry { due_ms, offset: Offset(i64::MIN) }
     }
 }
 
 /// The reason why a leader has to load its schedule again.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ScheduleError {
+pub(crate) enum ScheduleError {
     #[error("cannot use the schedule's log: {0}")]
     Log(#[from] PartitionError),
     #[error("the schedule's log has a malformed batch: {0}")]

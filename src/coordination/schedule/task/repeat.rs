@@ -4,16 +4,18 @@
 //! rest. So no record arrives twice, and a new leader can simply begin again.
 
 use super::{BATCH_BYTES_MAX, CONNECTION_BYTES, Task};
-use crate::schedule::journal;
-use crate::schedule::output::{Routes, has_forked, has_lost_records, led_epoch};
-use crate::schedule::scheduler::Scheduler;
-use crate::schedule::types::ScheduleError;
-use crate::transfer::{SendError, Series, is_purged, offsets_of};
+use crate::journal;
+use crate::output::{Routes, has_forked, has_lost_records, led_epoch};
+use crate::scheduler::Scheduler;
+use crate::types::ScheduleError;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::history::Position;
 use highwater_metadata::image::Image;
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_proto::metadata::{StepReceipt, Transfer};
+use highwater_transfer::calls::SendError;
+use highwater_transfer::series::{Series, offsets_of};
+use highwater_transfer::settling::is_purged;
 use std::collections::BTreeMap;
 
 /// A pass over the journal.

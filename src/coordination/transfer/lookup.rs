@@ -18,13 +18,13 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 /// The bytes of a read for a single record. A larger batch is still read whole.
-pub(crate) const LOOKUP_BYTES: usize = 32 << 10;
+pub const LOOKUP_BYTES: usize = 32 << 10;
 
 static MALFORMED_LOG: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
 
 /// The reason why a record cannot be read now.
 #[derive(Debug)]
-pub(crate) enum LookupError {
+pub enum LookupError {
     Partition(PartitionError),
     /// Holds a [`RecordError::TooLargeForNode`]. The record is intact, and a leader with more memory can read it.
     TooLarge(RecordError),
@@ -47,7 +47,7 @@ impl From<LookupError> for PartitionError {
 
 /// Intact batches, which are all that the log has from the offset of the read up to `end`.
 #[derive(Default)]
-pub(crate) struct Piece {
+pub struct Piece {
     pub bytes: Bytes,
     /// Without those of aborted transactions, if the read asked for that.
     pub batches: Vec<BatchAt>,
@@ -56,7 +56,7 @@ pub(crate) struct Piece {
 
 impl Piece {
     /// Reads at `offset`, and gets beyond it. Deleted offsets, and those that compaction has emptied, have no batches.
-    pub(crate) fn read(
+    pub fn read(
         source: &Partition,
         offset: Offset,
         max_bytes: usize,
@@ -88,7 +88,7 @@ impl Piece {
 
     /// Passes the records of all batches but markers to `visit`, until that breaks. It passes over the records below
     /// the offset that `visit` asks for next, which is `from` at first.
-    pub(crate) fn visit_records(
+    pub fn visit_records(
         &self,
         source: &Partition,
         mut from: Offset,
@@ -135,7 +135,7 @@ fn report_malformed(source: &Partition, header: &BatchHeader, error: &RecordErro
 
 /// Passes the record at each of the ascending `offsets` to `visit`, or `None` if the log has none there. Ends early if
 /// `visit` returns false.
-pub(crate) fn for_each_record(
+pub fn for_each_record(
     source: &Partition,
     offsets: impl IntoIterator<Item = Offset>,
     mut visit: impl FnMut(Offset, Option<&Record<'_>>) -> bool,
@@ -164,7 +164,7 @@ pub(crate) fn for_each_record(
 }
 
 /// Like [`for_each_record`], but without values and headers. So a large value takes no memory.
-pub(crate) fn for_each_head(
+pub fn for_each_head(
     source: &Partition,
     offsets: impl IntoIterator<Item = Offset>,
     mut visit: impl FnMut(Offset, Option<&RecordHead<'_>>),
@@ -192,7 +192,7 @@ pub(crate) fn for_each_head(
 }
 
 /// Returns the timestamp of the record at this offset, if it can be read.
-pub(crate) fn timestamp_at(source: &Partition, offset: Offset) -> Option<i64> {
+pub fn timestamp_at(source: &Partition, offset: Offset) -> Option<i64> {
     let mut found = None;
     let read = for_each_head(source, [offset], |_, record| found = record.map(|record| record.timestamp_ms));
     read.ok().and(found).filter(|ms| *ms >= 0)
@@ -200,11 +200,7 @@ pub(crate) fn timestamp_at(source: &Partition, offset: Offset) -> Option<i64> {
 
 /// Returns the batches of a chunk that was read at `offset`, up to the first damaged one. If that is the first of all,
 /// the replica is asked to repair it. A copy would give its bytes a valid CRC.
-pub(crate) fn intact_batches(
-    source: &Partition,
-    chunk: &Chunk,
-    offset: Offset,
-) -> Result<Vec<BatchAt>, PartitionError> {
+pub fn intact_batches(source: &Partition, chunk: &Chunk, offset: Offset) -> Result<Vec<BatchAt>, PartitionError> {
     let all = batch::batches(&chunk.bytes).map_while(Result::ok);
     let intact: Vec<BatchAt> = all.take_while(|found| is_intact(found, &chunk.bytes)).collect();
     if intact.is_empty() && !chunk.bytes.is_empty() {
@@ -214,19 +210,19 @@ pub(crate) fn intact_batches(
     Ok(intact)
 }
 
-pub(crate) fn is_intact(found: &BatchAt, bytes: &[u8]) -> bool {
+pub fn is_intact(found: &BatchAt, bytes: &[u8]) -> bool {
     found.header.crc == batch::compute_crc(found.of(bytes))
 }
 
 /// The aborted transactions among the batches of a chunk: the offset of each one's marker, by its producer and start.
-pub(crate) struct Aborted(BTreeMap<(ProducerId, Offset), Offset>);
+pub struct Aborted(BTreeMap<(ProducerId, Offset), Offset>);
 
 impl Aborted {
-    pub(crate) fn of(chunk: &Chunk) -> Aborted {
+    pub fn of(chunk: &Chunk) -> Aborted {
         Aborted(chunk.aborted.iter().map(|row| ((row.producer, row.first_offset), row.marker_offset)).collect())
     }
 
-    pub(crate) fn contains(&self, header: &BatchHeader) -> bool {
+    pub fn contains(&self, header: &BatchHeader) -> bool {
         let last_begun = || self.0.range(..=(header.producer_id, header.base_offset)).next_back();
         header.is_transactional()
             && last_begun().is_some_and(|(begun, marker)| begun.0 == header.producer_id && header.base_offset < *marker)

@@ -3,7 +3,6 @@
 //! The target may go back to an older copy: a replica that was behind, or the bucket. So a step is *settled* only once
 //! all those copies have its records. Until then the log keeps them, and a backup of the log has them too.
 
-use crate::transfer::{self, settling_time};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
 use highwater_config::topic::TopicConfig;
@@ -17,6 +16,8 @@ use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::{key_of, partition_of};
 use highwater_platform::clock;
 use highwater_proto::metadata::{FormerTarget, OutputMark, ScheduleOutput, StepReceipt, TargetEnd, Transfer};
+use highwater_transfer::calls;
+use highwater_transfer::settling::settling_time;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const UNKNOWN_END: Offset = Offset(i64::MAX);
 
 #[derive(Default)]
-pub(super) struct Output {
+pub(crate) struct Output {
     stored: ScheduleOutput,
     /// The partition of the newest step.
     target: Option<TopicPartition>,
@@ -37,11 +38,11 @@ pub(super) struct Output {
 }
 
 /// By the target that a step names: the partition that must get it again.
-pub(super) type Routes = BTreeMap<TopicPartition, TopicPartition>;
+pub(crate) type Routes = BTreeMap<TopicPartition, TopicPartition>;
 
 impl Output {
     /// `target` is that of the newest step.
-    pub(super) fn load(stored: Option<ScheduleOutput>, target: Option<TopicPartition>, image: &Image) -> Output {
+    pub(crate) fn load(stored: Option<ScheduleOutput>, target: Option<TopicPartition>, image: &Image) -> Output {
         let stored = stored.unwrap_or_else(|| {
             // Below the level no repetition can be noted, so every leader would begin one.
             let known = target.filter(|_| !image.allows(Feature::JobPositions));
@@ -51,21 +52,21 @@ impl Output {
         Output { stored, target, aging: None }
     }
 
-    pub(super) fn stored(&self, image: &Image) -> Option<ScheduleOutput> {
+    pub(crate) fn stored(&self, image: &Image) -> Option<ScheduleOutput> {
         image.allows(Feature::JobPositions).then(|| self.stored.clone())
     }
 
     /// Steps that a link's source has settled count only as long as the target here has lost no records.
-    pub(super) fn settled_end(&self, has_target_forked: bool) -> Offset {
+    pub(crate) fn settled_end(&self, has_target_forked: bool) -> Offset {
         if self.stored.is_copied && has_target_forked { Offset::ZERO } else { Offset(self.stored.settled_end) }
     }
 
-    pub(super) fn last_receipt(&self) -> Option<StepReceipt> {
+    pub(crate) fn last_receipt(&self) -> Option<StepReceipt> {
         self.stored.last_receipt
     }
 
     /// Notes that the `count` records of a step have `landed`.
-    pub(super) fn note_sent(&mut self, step: &Transfer, landed: Option<Position>, count: usize) {
+    pub(crate) fn note_sent(&mut self, step: &Transfer, landed: Option<Position>, count: usize) {
         self.stored.last_receipt = landed.filter(|it| it.offset >= Offset::ZERO).map(|landed| StepReceipt {
             producer_id: step.producer_id,
             sequence: step.sequence,
@@ -76,14 +77,14 @@ impl Output {
 
     /// Whether the next step needs a new producer id, because `schedule` has forked. A mirror may still have the lost
     /// steps, and repeats them after a failover. Its target would drop them if it had later sequences of their producer.
-    pub(super) fn take_new_fork(&mut self, schedule: TopicPartition, image: &Image) -> bool {
+    pub(crate) fn take_new_fork(&mut self, schedule: TopicPartition, image: &Image) -> bool {
         let fork = image.partition(schedule).and_then(|state| state.unclean_epoch);
         let fork = fork.filter(|_| image.allows(Feature::JobPositions));
         fork.is_some_and(|fork| self.stored.id_fork.replace(fork.0) != Some(fork.0))
     }
 
     /// Notes the target of the step after `last_entry`.
-    pub(super) fn aim_at(&mut self, target: TopicPartition, last_entry: Option<Offset>, image: &Image) {
+    pub(crate) fn aim_at(&mut self, target: TopicPartition, last_entry: Option<Offset>, image: &Image) {
         let (stored, last) = (&mut self.stored, self.target.replace(target));
         if last != Some(target) {
             let known = stored.former.iter().position(|it| partition_of(&it.partition) == Some(target));
@@ -108,7 +109,7 @@ impl Output {
     }
 
     /// Whether a target may lack delivered records. No step may then begin, because it would hide the gap.
-    pub(super) fn is_in_doubt(&self, image: &Image) -> bool {
+    pub(crate) fn is_in_doubt(&self, image: &Image) -> bool {
         self.forked(image).next().is_some()
     }
 
@@ -138,7 +139,7 @@ impl Output {
     }
 
     /// Whether `configured` is new to the schedule, and may be the restored copy of a former target.
-    pub(super) fn is_restored_as(&self, configured: TopicPartition, image: &Image) -> bool {
+    pub(crate) fn is_restored_as(&self, configured: TopicPartition, image: &Image) -> bool {
         self.restorable(image).next().is_some()
             && self.targets().all(|id| id.topic != configured.topic)
             && !image.mirrors.topics.contains_key(&configured.topic)
@@ -146,7 +147,7 @@ impl Output {
     }
 
     /// Returns the target of the newest step after a repetition, and the routes of that repetition.
-    pub(super) fn plan_repetition(&self, configured: TopicPartition, image: &Image) -> (TopicPartition, Routes) {
+    pub(crate) fn plan_repetition(&self, configured: TopicPartition, image: &Image) -> (TopicPartition, Routes) {
         let mut routes = Routes::from_iter(self.forked(image).filter(|id| is_writable(image, *id)).map(|id| (id, id)));
         // A restore and a failover give an older copy another id. A promotion loses nothing, and a deletion is meant.
         let is_older_copy = is_failed_over(image, configured) || has_lost_records(image, configured);
@@ -161,7 +162,7 @@ impl Output {
     }
 
     /// Notes that the steps were sent again while their destinations had these epochs. Their records have new offsets.
-    pub(super) fn note_repeated(
+    pub(crate) fn note_repeated(
         &mut self,
         (target, last_entry): (TopicPartition, Option<Offset>),
         routes: &Routes,
@@ -191,7 +192,7 @@ impl Output {
 
     /// Settles the steps whose records are safe, and returns the offset at which the log may then start. At present the
     /// steps below `steps_end` are done, and the others need the log from `log_start` on.
-    pub(super) async fn settle(
+    pub(crate) async fn settle(
         &mut self,
         (peers, node): (&Peers, &NodeConfig),
         schedule: &str,
@@ -236,7 +237,7 @@ fn is_failed_over(image: &Image, id: TopicPartition) -> bool {
 }
 
 /// Whether the partition has a fork. Those before a planned promotion do not count.
-pub(super) fn has_lost_records(image: &Image, id: TopicPartition) -> bool {
+pub(crate) fn has_lost_records(image: &Image, id: TopicPartition) -> bool {
     let seal = image.mirrors.partition(id).and_then(|it| it.seal).filter(|_| !is_failed_over(image, id));
     has_forked(image, id, seal.map_or(LeaderEpoch::NONE, |seal| seal.leader_epoch))
 }
@@ -246,12 +247,12 @@ fn is_writable(image: &Image, id: TopicPartition) -> bool {
 }
 
 /// Returns the partition's epoch, if it has a leader.
-pub(super) fn led_epoch(image: &Image, id: TopicPartition) -> Option<LeaderEpoch> {
+pub(crate) fn led_epoch(image: &Image, id: TopicPartition) -> Option<LeaderEpoch> {
     image.partition(id).filter(|it| it.leader.is_some()).map(|it| it.leader_epoch)
 }
 
 /// Whether the partition is gone, or may have lost records since `epoch`.
-pub(super) fn has_forked(image: &Image, id: TopicPartition, epoch: LeaderEpoch) -> bool {
+pub(crate) fn has_forked(image: &Image, id: TopicPartition, epoch: LeaderEpoch) -> bool {
     image.partition(id).is_none() || image.forks(id).iter().any(|fork| fork.epoch > epoch)
 }
 
@@ -293,7 +294,7 @@ fn stands_in_for(target: &TopicConfig, age_ms: i64) -> bool {
 }
 
 async fn probe(peers: &Peers, id: TopicPartition, offset: Offset) -> Option<PartitionData> {
-    timeout(PROBE_TIMEOUT, transfer::fetch(peers, id, offset, 1)).await.ok()?.ok()?.1
+    timeout(PROBE_TIMEOUT, calls::fetch(peers, id, offset, 1)).await.ok()?.ok()?.1
 }
 
 #[cfg(test)]

@@ -5,9 +5,6 @@ use super::index::{Index, block_records, chunk_records};
 use super::journal::{self, READ_BYTES, Tail};
 use super::output::Output;
 use super::types::ScheduleError;
-use crate::lookup::{Piece, for_each_record};
-use crate::memory;
-use crate::transfer::offsets_of;
 use highwater_budget::{Lease, Share, pool};
 use highwater_ids::Offset;
 use highwater_metadata::image::Image;
@@ -15,10 +12,14 @@ use highwater_metadata::share_state::partition_of;
 use highwater_proto::metadata::{ScheduleBlock, ScheduleCheckpoint, ScheduleChunk, Transfer};
 use highwater_records::builder::{BatchBuilder, RECORD_START_BYTES_MAX};
 use highwater_replica::partition::Partition;
+use highwater_transfer::lookup::{Piece, for_each_record};
+use highwater_transfer::series::offsets_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+/// The memory of a partition without records: its state and its task.
+const PARTITION_BYTES: usize = 8 << 10;
 /// The most records in one step.
 const STEP_RECORDS_MAX: usize = 2_000;
 /// A turn reads about this many bytes, for new records or for those that are due soon. Due records wait meanwhile.
@@ -33,7 +34,7 @@ const SPARED_RECORDS: usize = 32;
 
 /// Invariant: each committed record below `scanned_end` is in the index, in the step under way, or delivered. Of the
 /// later ones, only those in `delivered` are delivered.
-pub(super) struct Scheduler {
+pub(crate) struct Scheduler {
     source: Arc<Partition>,
     pub index: Index,
     pub scanned_end: Offset,
@@ -57,7 +58,7 @@ pub(super) struct Scheduler {
 }
 
 /// Due records that have left the index.
-pub(super) struct Planned {
+pub(crate) struct Planned {
     pub offsets: Vec<Offset>,
     pub taken: BTreeMap<i64, u32>,
     pub batch: BatchBuilder,
@@ -65,7 +66,7 @@ pub(super) struct Planned {
 
 impl Scheduler {
     /// All of `log` must be below the high watermark.
-    pub(super) fn load(
+    pub(crate) fn load(
         source: Arc<Partition>,
         log: Range<Offset>,
         records: DueRecords,
@@ -97,27 +98,27 @@ impl Scheduler {
             since_checkpoint,
             records,
             memory: pool(Share::Queues).charge(0),
-            _fixed_memory: pool(Share::Logs).charge(memory::PARTITION_BYTES),
+            _fixed_memory: pool(Share::Logs).charge(PARTITION_BYTES),
         })
     }
 
     /// Returns the step whose records the target may not have yet.
-    pub(super) fn step_under_way(&self) -> Option<&Transfer> {
+    pub(crate) fn step_under_way(&self) -> Option<&Transfer> {
         self.transfer.as_ref().filter(|step| !step.offsets.is_empty())
     }
 
     /// Whether the index has all committed records that the log had at the time of the load.
-    pub(super) fn has_scanned_old_records(&self) -> bool {
+    pub(crate) fn has_scanned_old_records(&self) -> bool {
         self.scanned_end >= self.loaded_end || self.scanned_end >= self.source.status().last_stable
     }
 
     /// Returns an offset below which all records are delivered.
-    pub(super) fn oldest(&self) -> Option<Offset> {
+    pub(crate) fn oldest(&self) -> Option<Offset> {
         self.step_under_way().into_iter().flat_map(offsets_of).chain(self.index.oldest()).min()
     }
 
     /// Adds the next committed records to the index.
-    pub(super) fn scan(&mut self, last_stable: Offset) -> Result<(), ScheduleError> {
+    pub(crate) fn scan(&mut self, last_stable: Offset) -> Result<(), ScheduleError> {
         let (mut bytes, fresh_max) = (0, self.fresh_max());
         while self.scanned_end < last_stable && bytes < TURN_BYTES_MAX {
             let piece = Piece::read(&self.source, self.scanned_end, READ_BYTES, true)?;
@@ -146,7 +147,7 @@ impl Scheduler {
 
     /// Takes the next due records out of the index, as many as fit into one batch. The caller must store their step, or
     /// else drop this scheduler.
-    pub(super) fn plan(&mut self, now_ms: i64, bytes_max: usize) -> Result<Option<Planned>, ScheduleError> {
+    pub(crate) fn plan(&mut self, now_ms: i64, bytes_max: usize) -> Result<Option<Planned>, ScheduleError> {
         // After an outage, a record that is not scanned yet may have been due before those in the index.
         if !self.has_scanned_old_records() {
             return Ok(None);
@@ -175,17 +176,17 @@ impl Scheduler {
     }
 
     /// Whether records that are due soon should be read now.
-    pub(super) fn wants_early_read(&self, now_ms: i64) -> bool {
+    pub(crate) fn wants_early_read(&self, now_ms: i64) -> bool {
         self.has_scanned_old_records() && self.records.wants_early_read(&self.index, now_ms)
     }
 
-    pub(super) fn read_early(&mut self, now_ms: i64) {
+    pub(crate) fn read_early(&mut self, now_ms: i64) {
         self.records.read_early((&*self.source, &self.index), now_ms, TURN_BYTES_MAX);
         self.records.trim();
     }
 
     /// Makes the batch of a stored step again.
-    pub(super) fn batch_again(&self, offsets: &[Offset], now_ms: i64) -> Result<BatchBuilder, ScheduleError> {
+    pub(crate) fn batch_again(&self, offsets: &[Offset], now_ms: i64) -> Result<BatchBuilder, ScheduleError> {
         let mut contents = BTreeMap::new();
         for_each_record(&self.source, BTreeSet::from_iter(offsets.iter().copied()), |offset, record| {
             contents.extend(record.map(|record| (offset, record.content().to_vec())));
@@ -199,10 +200,16 @@ impl Scheduler {
         Ok(batch)
     }
 
+    /// Schedules give way before the share groups in their pool (`share/memory.rs`), because the log can hold an index.
+    fn is_memory_short(&self) -> bool {
+        self.memory.pool().used() > self.memory.pool().limit() / 4
+    }
+
     /// Brings the lease up to date, and frees blocks if memory is short.
-    pub(super) fn count_memory(&mut self) {
-        if memory::must_schedules_yield(self.memory.pool()) {
-            self.index.unload_blocks(if memory::spare_bytes(self.memory.pool()) > 0 { SPARED_BLOCKS } else { 0 });
+    pub(crate) fn count_memory(&mut self) {
+        if self.is_memory_short() {
+            let pool = self.memory.pool();
+            self.index.unload_blocks(if pool.used() < pool.limit() / 2 { SPARED_BLOCKS } else { 0 });
         }
         let delivered_bytes = 2 * self.delivered.len() * size_of::<Offset>();
         self.memory.resize(self.index.memory_bytes() + delivered_bytes);
@@ -210,12 +217,12 @@ impl Scheduler {
 
     /// Returns the number of fresh records at which a checkpoint moves them to the log.
     fn fresh_max(&self) -> usize {
-        if memory::must_schedules_yield(self.memory.pool()) { block_records() } else { chunk_records() }
+        if self.is_memory_short() { block_records() } else { chunk_records() }
     }
 
     /// `tidies` is true every few seconds.
-    pub(super) fn needs_checkpoint(&self, tidies: bool) -> bool {
-        let must_yield = tidies && memory::must_schedules_yield(self.memory.pool());
+    pub(crate) fn needs_checkpoint(&self, tidies: bool) -> bool {
+        let must_yield = tidies && self.is_memory_short();
         let fresh_max = if must_yield { SPARED_RECORDS } else { self.fresh_max() };
         let (bytes, stepped) = self.since_checkpoint;
         let is_long = bytes >= CHECKPOINT_BYTES || stepped >= chunk_records() || self.index.fresh_count() >= fresh_max;
@@ -223,12 +230,12 @@ impl Scheduler {
     }
 
     /// Begins a checkpoint, and returns its new chunk. The caller must finish it, or else drop this scheduler.
-    pub(super) fn seal(&mut self) -> Result<(ScheduleChunk, Vec<ScheduleBlock>), ScheduleError> {
+    pub(crate) fn seal(&mut self) -> Result<(ScheduleChunk, Vec<ScheduleBlock>), ScheduleError> {
         self.since_checkpoint = (0, 0);
         self.index.seal(self.log_start, &mut |offset| journal::read_block(&self.source, offset))
     }
 
-    pub(super) fn checkpoint(&self, image: &Image) -> ScheduleCheckpoint {
+    pub(crate) fn checkpoint(&self, image: &Image) -> ScheduleCheckpoint {
         ScheduleCheckpoint {
             scanned_end: self.scanned_end.0,
             transfer: self.transfer.clone(),

@@ -47,16 +47,11 @@ impl Drop for Running {
 }
 
 impl Schedules {
-    pub(crate) fn new(
-        node: Arc<NodeConfig>,
-        quorum: Quorum,
-        local_partitions: LocalPartitions,
-        peers: Arc<Peers>,
-    ) -> Arc<Schedules> {
+    pub fn new(node: Arc<NodeConfig>, quorum: Quorum, local_partitions: LocalPartitions) -> Arc<Schedules> {
         let shared = Arc::new(Shared {
             clock: ClusterClock::new(node.node_id, quorum.clone()),
             node,
-            peers,
+            peers: Arc::new(Peers::of(quorum.clone())),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
             kept: Arc::default(),
             batches: Portion::of(Share::QueueCache, 2),

@@ -23,7 +23,7 @@ pub struct ClusterClock {
 }
 
 impl ClusterClock {
-    pub(super) fn new(me: BrokerId, quorum: Quorum) -> ClusterClock {
+    pub(crate) fn new(me: BrokerId, quorum: Quorum) -> ClusterClock {
         ClusterClock { me, quorum, readings: Mutex::default(), wanted: Notify::new() }
     }
 
@@ -41,7 +41,7 @@ impl ClusterClock {
 
     /// Returns the middle one of the clocks, or the earlier of the two in the middle. Returns `None` unless most of
     /// them have just been read.
-    pub(super) fn now_ms(&self) -> Option<i64> {
+    pub(crate) fn now_ms(&self) -> Option<i64> {
         if bugs::is(Bug::TrustOwnClock) {
             return Some(clock::wall_ms());
         }

@@ -11,13 +11,13 @@
 use super::index::Index;
 use super::journal;
 use super::types::{Entry, ScheduleError};
-use crate::lookup::{LOOKUP_BYTES, Piece};
 use highwater_budget::Lease;
 use highwater_ids::Offset;
 use highwater_proto::metadata::ScheduleBlock;
 use highwater_records::due::due_ms;
 use highwater_records::record::Record;
 use highwater_replica::partition::Partition;
+use highwater_transfer::lookup::{LOOKUP_BYTES, Piece};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -33,12 +33,12 @@ const STEP_BYTES_MAX: usize = 256 << 10;
 const ENTRY_BYTES: usize = 80;
 
 /// Returns the place of a record in the index. One without a valid header is due at once.
-pub(super) fn entry_of(record: &Record<'_>) -> Entry {
+pub(crate) fn entry_of(record: &Record<'_>) -> Entry {
     Entry { due_ms: due_ms(record, record.timestamp_ms).ok().flatten().unwrap_or(0).max(0), offset: record.offset }
 }
 
 /// The log of a schedule.
-pub(super) trait ScheduleLog {
+pub(crate) trait ScheduleLog {
     fn block(&self, at: Offset) -> Result<ScheduleBlock, ScheduleError>;
 
     /// Reads some batches from the one with this offset on, and fills in their wanted records. Returns their offsets,
@@ -65,7 +65,7 @@ impl ScheduleLog for Partition {
 
 /// The sums of all partitions of a broker.
 #[derive(Default)]
-pub(super) struct KeptTotals {
+pub(crate) struct KeptTotals {
     bytes: AtomicUsize,
     /// Counts the partitions that would keep more if they could. They share the memory evenly.
     short: AtomicUsize,
@@ -73,7 +73,7 @@ pub(super) struct KeptTotals {
 
 /// Invariant: all kept and wanted records lie below `end`. No promise rests on the reverse, because a record that is
 /// neither begins a new round.
-pub(super) struct DueRecords {
+pub(crate) struct DueRecords {
     /// `None` stands for a record that the log no longer has.
     kept: BTreeMap<Entry, Option<Box<[u8]>>>,
     /// The due times of the records that the round has still to read.
@@ -96,7 +96,7 @@ pub(super) struct DueRecords {
 }
 
 impl DueRecords {
-    pub(super) fn new(totals: Arc<KeptTotals>, memory: Lease) -> DueRecords {
+    pub(crate) fn new(totals: Arc<KeptTotals>, memory: Lease) -> DueRecords {
         DueRecords {
             kept: BTreeMap::new(),
             wanted: BTreeMap::new(),
@@ -114,7 +114,7 @@ impl DueRecords {
     }
 
     /// Returns the key, value and headers of the next record; `None` if it was deleted. Forgets all earlier records.
-    pub(super) fn content(
+    pub(crate) fn content(
         &mut self,
         (log, index): (&impl ScheduleLog, &Index),
         entry: Entry,
@@ -133,13 +133,13 @@ impl DueRecords {
     }
 
     /// Takes a new record, if the last round would have read it.
-    pub(super) fn offer(&mut self, entry: Entry, content: &[u8]) {
+    pub(crate) fn offer(&mut self, entry: Entry, content: &[u8]) {
         if entry < self.end {
             self.keep(entry, Some(content));
         }
     }
 
-    pub(super) fn wants_early_read(&self, index: &Index, now_ms: i64) -> bool {
+    pub(crate) fn wants_early_read(&self, index: &Index, now_ms: i64) -> bool {
         let has_room = self.bytes() < self.refill_bytes.min(self.allowance() / 4)
             && self.totals.bytes.load(Relaxed) < self.budget();
         let runs_out = || index.next_due_ms().is_some_and(|due| due.max(self.end.due_ms) < now_ms + LEAD_MS);
@@ -147,7 +147,7 @@ impl DueRecords {
     }
 
     /// Begins a round, or reads about `bytes_max` of its batches.
-    pub(super) fn read_early(&mut self, (log, index): (&impl ScheduleLog, &Index), now_ms: i64, bytes_max: usize) {
+    pub(crate) fn read_early(&mut self, (log, index): (&impl ScheduleLog, &Index), now_ms: i64, bytes_max: usize) {
         self.read_bytes = 0;
         if self.wanted.is_empty() {
             self.has_failed = self.begin_round(log, index, now_ms).is_err();
@@ -159,12 +159,12 @@ impl DueRecords {
     }
 
     /// Forgets the records up to this one, which is delivered.
-    pub(super) fn forget_through(&mut self, last: Entry) {
+    pub(crate) fn forget_through(&mut self, last: Entry) {
         self.forget_before(Entry { offset: last.offset + 1, ..last });
     }
 
     /// Gives up the memory that other partitions need.
-    pub(super) fn trim(&mut self) {
+    pub(crate) fn trim(&mut self) {
         self.fit();
         if self.totals.bytes.load(Relaxed) > self.memory.pool().limit() / 3 {
             self.cut(Entry::first_at(i64::MIN));
@@ -172,7 +172,7 @@ impl DueRecords {
         }
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.cut(Entry::first_at(i64::MIN));
         self.refill_bytes = usize::MAX;
     }

@@ -7,8 +7,6 @@ use super::due_records::{DueRecords, KeptTotals};
 use super::journal;
 use super::scheduler::{Planned, Scheduler};
 use super::types::{ScheduleError, ScheduleStatistics};
-use crate::lookup::timestamp_at;
-use crate::transfer::{self, SendError, Series};
 use highwater_budget::{Portion, Share, pool};
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;
@@ -25,6 +23,9 @@ use highwater_records::builder::BatchBuilder;
 use highwater_replica::partition::Partition;
 use highwater_replica::status::PartitionStatus;
 use highwater_replica::watcher::Watcher;
+use highwater_transfer::calls::SendError;
+use highwater_transfer::lookup::timestamp_at;
+use highwater_transfer::series::{self, Series};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -49,7 +50,7 @@ const CONNECTION_BYTES: usize = 32 << 10;
 const NO_CLOCK: &str = "cannot compare this broker's clock with those of most others, so no record is known to be due";
 
 /// The parts of the broker that all tasks use.
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub node: Arc<NodeConfig>,
     pub peers: Arc<Peers>,
     pub clock: ClusterClock,
@@ -65,7 +66,7 @@ pub(super) struct Shared {
 /// The partition that gets the records, and the largest batch for it.
 type Target = (TopicPartition, usize);
 
-pub(super) struct Task {
+pub(crate) struct Task {
     pub shared: Arc<Shared>,
     pub source: Arc<Partition>,
     pub epoch: LeaderEpoch,
@@ -78,7 +79,7 @@ pub(super) struct Task {
 
 impl Task {
     /// Runs until this broker no longer leads in the task's epoch.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let (watcher, mut pauses) = (Watcher::of_consumer(), FAILURE_BACKOFF);
         self.source.watch(&watcher, 0);
         while self.status().is_ok() {
@@ -153,7 +154,7 @@ impl Task {
                     Some(planned) => planned,
                     None => {
                         let mut memory = self.shared.batches.lease(BATCH_BYTES_MAX).await;
-                        let offsets = scheduler.step_under_way().map(transfer::offsets_of).unwrap_or_default();
+                        let offsets = scheduler.step_under_way().map(series::offsets_of).unwrap_or_default();
                         let records;
                         (scheduler, records) =
                             self.blocking(scheduler, move |it| it.batch_again(&offsets, now_ms)).await?;
@@ -272,8 +273,8 @@ impl Task {
             return Ok(Ok(()));
         }
         let (Some(step), count) = (&mut scheduler.transfer, records.len()) else { return Ok(Ok(())) };
-        let offsets = transfer::offsets_of(step);
-        if transfer::goes_to(step, target.topic) {
+        let offsets = series::offsets_of(step);
+        if series::goes_to(step, target.topic) {
             match series.send(&self.shared.peers, step, records).await {
                 Ok(landed) => {
                     scheduler.output.note_sent(step, landed, count);

@@ -9,7 +9,6 @@
 //! skip control batches, and clients cannot write them.
 
 use super::types::ScheduleError;
-use crate::lookup::Piece;
 use highwater_ids::{LeaderEpoch, Offset};
 use highwater_platform::clock;
 use highwater_proto::metadata::schedule_entry::Kind;
@@ -21,6 +20,7 @@ use highwater_records::builder::BatchBuilder;
 use highwater_records::record::Records;
 use highwater_records::validate::ValidBatches;
 use highwater_replica::partition::Partition;
+use highwater_transfer::lookup::Piece;
 use prost::Message;
 use std::ops::Range;
 
@@ -28,12 +28,12 @@ type Key = [u8; 4];
 const STEP: Key = [0, 0, 0x48, 0x57];
 const CHECKPOINT: Key = [0, 0, 0x48, 0x58];
 const BLOCK: Key = [0, 0, 0x48, 0x59];
-pub(super) const READ_BYTES: usize = 1 << 20;
+pub(crate) const READ_BYTES: usize = 1 << 20;
 /// Decoded steps take up to eight times their bytes.
 const STEPS_READ_BYTES: usize = 64 << 10;
 
 /// Appends the entries in this leader epoch, and waits until all in-sync replicas have them. Returns the first offset.
-pub(super) async fn append(
+pub(crate) async fn append(
     source: &Partition,
     epoch: LeaderEpoch,
     entries: Vec<Kind>,
@@ -62,7 +62,7 @@ pub(super) async fn append(
 
 /// The end of a journal.
 #[derive(Default)]
-pub(super) struct Tail {
+pub(crate) struct Tail {
     /// `None` if there has been none, or if the log starts behind it.
     pub checkpoint: Option<ScheduleCheckpoint>,
     /// The steps after the checkpoint, the newest first.
@@ -72,7 +72,7 @@ pub(super) struct Tail {
 }
 
 /// Reads the log back to its last checkpoint. A log can only be read forward, so it reads ever longer stretches.
-pub(super) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, ScheduleError> {
+pub(crate) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, ScheduleError> {
     let (mut tail, mut end, mut length) = (Tail::default(), log.end, 16);
     while end > log.start {
         let start = log.start.max(end + -length);
@@ -99,7 +99,7 @@ pub(super) fn read_tail(source: &Partition, log: Range<Offset>) -> Result<Tail, 
 }
 
 /// Returns the steps with records in the next piece of the log, the receipts there, and the end of that piece.
-pub(super) fn read_steps(
+pub(crate) fn read_steps(
     source: &Partition,
     from: Offset,
 ) -> Result<(Vec<Transfer>, Vec<StepReceipt>, Offset), ScheduleError> {
@@ -118,7 +118,7 @@ pub(super) fn read_steps(
     Ok((steps, receipts, piece.end))
 }
 
-pub(super) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleBlock, ScheduleError> {
+pub(crate) fn read_block(source: &Partition, offset: Offset) -> Result<ScheduleBlock, ScheduleError> {
     let piece = Piece::read(source, offset, 1, false)?;
     let found = piece.batches.first().filter(|found| found.header.base_offset == offset);
     match found.map(|found| entry_in(&piece, found, &[BLOCK])).transpose()?.flatten() {
