@@ -23,6 +23,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("group::expirer", "group::offsets::expirer"),
     ("group::log", "group::offsets::log"),
     ("group::rewrite", "replica::compaction"),
+    ("group::share::upkeep", "group::share::loads"),
     ("group::shell", "group::leadership"),
     ("group::shell", "group::removal"),
     ("group::shell", "group::runtime"),

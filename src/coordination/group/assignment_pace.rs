@@ -46,11 +46,6 @@ impl AssignmentPace {
         self.due_at.is_none()
     }
 
-    /// Drops a deadline that has passed.
-    pub(crate) fn tick(&mut self, now: Millis) {
-        self.due_at.take_if(|due| *due <= now);
-    }
-
     /// Returns the hash of the assignor's input to store. It is wrong on purpose while an assignment is postponed, so
     /// that a new coordinator assigns at once.
     pub(crate) fn hash_to_store(&self, hash: u64) -> u64 {

@@ -60,6 +60,11 @@ impl Draft {
         self.changed.is_empty()
     }
 
+    /// Tells whether the image may lack the member's latest change.
+    pub(crate) fn is_changed(&self, member: &str) -> bool {
+        self.changed.contains_key(member)
+    }
+
     /// Estimates the heap without the opaque bytes, which count for their members.
     pub(crate) fn heap_bytes(&self) -> usize {
         (self.changed.len() + self.blobs.len()) * ENTRY_BYTES

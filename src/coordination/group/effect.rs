@@ -26,6 +26,30 @@ pub(crate) enum Effect {
     LongEmpty,
 }
 
+/// A request that waits for its response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Request {
+    /// A heartbeat of a consumer group or a share group.
+    Heartbeat(Ticket),
+    Join(Ticket),
+    StreamsHeartbeat(Ticket),
+}
+
+impl Request {
+    pub(crate) fn ticket(self) -> Ticket {
+        let (Request::Heartbeat(ticket) | Request::Join(ticket) | Request::StreamsHeartbeat(ticket)) = self;
+        ticket
+    }
+
+    pub(crate) fn refusal(self, why: GroupError) -> Effect {
+        match self {
+            Request::Heartbeat(ticket) => Effect::HeartbeatAnswered(ticket, Err(why)),
+            Request::Join(ticket) => Effect::Joined(ticket, Err(why)),
+            Request::StreamsHeartbeat(ticket) => Effect::StreamsAnswered(ticket, Err(why)),
+        }
+    }
+}
+
 /// Identifies a parked request; the runtime keeps the channel for its answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(pub u64);

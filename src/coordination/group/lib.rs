@@ -22,7 +22,7 @@
 //!   `machine` → `classic/commit` → `handle`.
 //! - **ConsumerGroupHeartbeat**: `coordinator` → `runtime` → `machine` → `consumer/heartbeat` → `consumer/rebalance`,
 //!   which asks `consumer/target` and `assignor/` for a new assignment, and `consumer/reconcile` for the member's next
-//!   step → `consumer/commit` → `handle` → `committer` → Raft → `machine` → `consumer/commit` → `handle`.
+//!   step → `handle` → `committer` → Raft → `machine` → `upkeep` → `handle`.
 //! - **StreamsGroupHeartbeat**: `streams_members` → `runtime` → `machine` → `streams/`, whose `mod.rs` goes on.
 //! - **OffsetCommit**: `offsets/commit` → `machine`: may this member commit? → `offsets/tombstones` → `offsets/writes`
 //!   → `offsets/log` → `offsets/committed`, where the offset becomes visible once it is replicated.
@@ -33,6 +33,9 @@
 //! State that must outlive the coordinator is in two places. Members, generation and assignment are in the metadata
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`. If that loses records,
 //! `lost_progress` keeps the groups from skipping any, and `inherited_losses` does so in a mirror or after a restore.
+//!
+//! Consumer, share and streams groups have the same `group_core` and the same `upkeep`: deadlines, writes and parked
+//! requests.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
 //! `settings` have all bounds. `memory` counts the heap of all groups, `admission` refuses more, and `dormant` is the
@@ -59,6 +62,7 @@ pub mod error;
 mod features;
 #[cfg(test)]
 mod golden_scripts;
+mod group_core;
 mod handle;
 mod inherited_losses;
 pub mod lag;
@@ -73,6 +77,7 @@ mod names;
 pub mod offsets;
 mod offsets_partition;
 pub mod overview;
+pub mod phase;
 pub mod pieces;
 mod removal;
 mod responses;
@@ -90,3 +95,4 @@ mod timers;
 pub mod topic;
 mod topic_changes;
 mod unheard_statics;
+mod upkeep;

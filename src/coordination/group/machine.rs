@@ -7,9 +7,11 @@ use super::dormant::DormantGroup;
 use super::effect::{Attempt, Effect, Ticket};
 use super::error::GroupError;
 use super::offsets::committed::Offsets;
+use super::phase::Phase;
 use super::settings::Rules;
 use super::share::group::Group as ShareGroup;
 use super::timers::Millis;
+use super::upkeep::Upkeep;
 use super::{classic, consumer, pieces, streams};
 use highwater_metadata::group_change::GroupHeader;
 use highwater_metadata::image::{Image, groups};
@@ -91,9 +93,9 @@ impl Machine {
     pub(crate) fn use_image(&mut self, image: impl FnOnce() -> Arc<Image>) {
         match self {
             Machine::Classic(_) | Machine::Dormant(_) => {}
-            Machine::Consumer(group) => group.set_image(&image()),
-            Machine::Share(group) => group.set_image(image()),
-            Machine::Streams(group) => group.set_image(&image()),
+            Machine::Consumer(group) => group.core.image = image(),
+            Machine::Share(group) => group.core.image = image(),
+            Machine::Streams(group) => group.core.image = image(),
         }
     }
 
@@ -162,7 +164,7 @@ impl Machine {
 
     pub(crate) fn describe_consumer(&self) -> Option<consumer::Description> {
         match self {
-            Machine::Consumer(group) if group.phase() != consumer::Phase::Dead => Some(group.describe()),
+            Machine::Consumer(group) if group.phase() != Phase::Dead => Some(group.describe()),
             _ => None,
         }
     }
@@ -211,9 +213,9 @@ impl Machine {
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Machine::Classic(group) => group.phase() == classic::Phase::Empty,
-            Machine::Consumer(group) => group.phase() == consumer::Phase::Empty,
-            Machine::Share(group) => group.phase() == consumer::Phase::Empty,
-            Machine::Streams(group) => group.phase() == streams::Phase::Empty,
+            Machine::Consumer(group) => group.phase() == Phase::Empty,
+            Machine::Share(group) => group.phase() == Phase::Empty,
+            Machine::Streams(group) => group.phase() == Phase::Empty,
             Machine::Dormant(_) => true,
         }
     }
@@ -227,9 +229,9 @@ impl Machine {
     pub(crate) fn is_dead(&self) -> bool {
         match self {
             Machine::Classic(group) => group.phase() == classic::Phase::Dead,
-            Machine::Consumer(group) => group.phase() == consumer::Phase::Dead,
-            Machine::Share(group) => group.phase() == consumer::Phase::Dead,
-            Machine::Streams(group) => group.phase() == streams::Phase::Dead,
+            Machine::Consumer(group) => group.phase() == Phase::Dead,
+            Machine::Share(group) => group.phase() == Phase::Dead,
+            Machine::Streams(group) => group.phase() == Phase::Dead,
             Machine::Dormant(_) => false,
         }
     }

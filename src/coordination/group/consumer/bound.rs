@@ -75,7 +75,13 @@ impl Group {
     }
 
     fn refuses_member(&self, bytes: usize) -> bool {
-        refuses(&limits::GROUP_MEMBER_BYTES, &self.name, "a large member", bytes, self.rules.limits.member_bytes)
+        refuses(
+            &limits::GROUP_MEMBER_BYTES,
+            &self.core.name,
+            "a large member",
+            bytes,
+            self.core.rules.limits.member_bytes,
+        )
     }
 
     /// Reports how near the group is to its limits, for metrics.
@@ -84,18 +90,18 @@ impl Group {
         let mut peaks = MemberPeaks { pattern_bytes, ..MemberPeaks::default() };
         for (id, member) in self.members.iter() {
             let protocols = member.stored.classic.as_ref().map_or(&[][..], |classic| &classic.protocols);
-            peaks.add(stored_bytes(id, &member.stored, &self.draft), id, protocols.iter().map(|(name, _)| name));
+            peaks.add(stored_bytes(id, &member.stored, &self.core.draft), id, protocols.iter().map(|(name, _)| name));
         }
-        let max = &self.rules.limits;
+        let max = &self.core.rules.limits;
         peaks.note_usage(max);
         limits::GROUP_BYTES.note_usage(self.counted.description, max.group_bytes);
         limits::GROUP_PATTERNS.note_usage(self.patterns.len(), max.patterns);
-        limits::CONSUMER_GROUP_SIZE.note_usage(self.members.len(), self.rules.consumer.size_max);
+        limits::CONSUMER_GROUP_SIZE.note_usage(self.members.len(), self.core.rules.consumer.size_max);
     }
 
     /// Tells whether every member is within its limit.
     pub(super) fn is_storable(&self) -> bool {
-        !self.members.iter().any(|(id, member)| self.refuses_member(stored_bytes(id, &member.stored, &self.draft)))
+        !self.members.iter().any(|(id, member)| self.refuses_member(stored_bytes(id, &member.stored, &self.core.draft)))
     }
 
     /// Removes changed members that are above the limit, and returns whether there were any. The limit may have been
@@ -103,17 +109,17 @@ impl Group {
     pub(super) fn evict_oversized(&mut self) -> bool {
         let is_oversized = |id: &&String| {
             let member = self.members.get(id.as_str());
-            member.is_some_and(|member| self.refuses_member(stored_bytes(id, &member.stored, &self.draft)))
+            member.is_some_and(|member| self.refuses_member(stored_bytes(id, &member.stored, &self.core.draft)))
         };
-        let oversized: Vec<String> = self.draft.changed().filter(is_oversized).cloned().collect();
+        let oversized: Vec<String> = self.core.draft.changed().filter(is_oversized).cloned().collect();
         for id in &oversized {
             logging::warn!(
-                group = self.name,
+                group = self.core.name,
                 member = id,
                 "the member is too large to store and was removed from the group; let it subscribe to fewer topics"
             );
-            self.remove_member(id, &GroupError::MemberTooLarge);
-            self.add_rebalance_cause(RebalanceReason::MemberTooLarge(id.clone()));
+            self.take_member(id, &GroupError::MemberTooLarge);
+            self.core.add_cause(RebalanceReason::MemberTooLarge(id.clone()));
         }
         !oversized.is_empty()
     }

@@ -6,12 +6,14 @@
 //! which partitions it owns.
 
 use super::group::Group;
-use super::member::{Member, ParkedRequest, Request};
+use super::member::{Member, Report};
 use super::visibility::may_see;
 use crate::classic::requests::{Join, Joined, Leaver, SyncGroup, Synced};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, Request, Ticket};
 use crate::error::GroupError;
+use crate::group_core::Parked;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::*;
 use highwater_metadata::image::Image;
@@ -22,15 +24,15 @@ impl Group {
     /// id of a member that has none.
     pub(crate) fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.take_join(ticket, join, fresh_id, now) {
-            self.effects.push(Effect::Joined(ticket, Err(error)));
+            self.core.effects.push(Effect::Joined(ticket, Err(error)));
         }
         self.process_changes(now);
-        self.take_effects()
+        self.core.take_effects()
     }
 
     fn take_join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Result<(), GroupError> {
-        self.check_alive()?;
-        join.check(&self.rules)?;
+        self.core.check_alive()?;
+        join.check(&self.core.rules)?;
         let subscription = self.check_protocols(join)?;
         // The coordinator assigns here, and its assignment would tell whether a hidden topic exists.
         if let Some(permissions) = &join.permissions
@@ -43,7 +45,7 @@ impl Group {
             return Err(GroupError::MemberIdRequired(fresh_id));
         }
         let id = if join.member.is_empty() { fresh_id } else { join.member.clone() };
-        if id.len() > self.rules.limits.name_bytes {
+        if id.len() > self.core.rules.limits.name_bytes {
             // The coordinator never gives out such a long id. The error makes the client ask for a new one.
             return Err(GroupError::UnknownMember);
         }
@@ -76,10 +78,8 @@ impl Group {
         let owned = self.to_topic_ids(&subscription.owned);
         self.take_subscription(&id, join, subscription, is_new);
         self.refresh_session(&id, now);
-        self.park(
-            &id,
-            ParkedRequest { request: Request::Join(ticket), owned: Some(owned), known: None, is_written: false },
-        );
+        let (request, report) = (Request::Join(ticket), Report { owned: Some(owned), known: None });
+        self.core.park(&id, Parked { request, report, awaits_write: false });
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Group {
 
     fn take_subscription(&mut self, id: &str, join: &Join, subscription: Subscription, is_new: bool) {
         let protocols: Vec<_> =
-            join.protocols.iter().map(|(name, data)| (name.clone(), self.draft.acquire(data))).collect();
+            join.protocols.iter().map(|(name, data)| (name.clone(), self.core.draft.acquire(data))).collect();
         let Some(member) = self.members.get_mut(id) else { return };
         let before = member.stored.clone();
         let stored = &mut member.stored;
@@ -123,7 +123,7 @@ impl Group {
         member.rebalance_deadline = None;
         self.note_changes(id, &before, is_new);
         for (_, blob) in former.iter().flat_map(|classic| &classic.protocols) {
-            self.draft.release(*blob);
+            self.core.draft.release(*blob);
         }
     }
 
@@ -142,20 +142,20 @@ impl Group {
             members: Vec::new(),
             skip_assignment: false,
         };
-        self.effects.push(Effect::Joined(ticket, Ok(joined)));
+        self.core.effects.push(Effect::Joined(ticket, Ok(joined)));
     }
 
     fn start_rebalance_deadline(&mut self, id: &str, now: Millis) {
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = *member.rebalance_deadline.get_or_insert(now + member.rebalance_timeout());
-        self.note_deadline(deadline);
+        self.core.note_deadline(deadline);
     }
 
     /// Answers a SyncGroup. It never waits, because the assignment was committed before the JoinGroup was answered.
     pub(crate) fn sync(&mut self, ticket: Ticket, sync: &SyncGroup, now: Millis) -> Vec<Effect> {
         let answer = self.synced(sync, now);
-        self.effects.push(Effect::Synced(ticket, answer));
-        self.take_effects()
+        self.core.effects.push(Effect::Synced(ticket, answer));
+        self.core.take_effects()
     }
 
     fn synced(&mut self, sync: &SyncGroup, now: Millis) -> Result<Synced, GroupError> {
@@ -168,12 +168,12 @@ impl Group {
         }
         // A member that must revoke partitions is answered in any epoch, because the answer tells it which ones it
         // keeps. It learns of the newer epoch once it has revoked the others.
-        if member.stored.member_epoch < self.epoch && member.stored.state != MemberState::Unrevoked {
+        if member.stored.member_epoch < self.core.epoch && member.stored.state != MemberState::Unrevoked {
             self.start_rebalance_deadline(&sync.member, now);
             return Err(GroupError::RebalanceInProgress);
         }
         let metadata = member.stored.classic.iter().flat_map(|classic| &classic.protocols).next();
-        let metadata = metadata.map(|(_, blob)| self.draft.bytes(*blob)).unwrap_or_default();
+        let metadata = metadata.map(|(_, blob)| self.core.draft.bytes(*blob)).unwrap_or_default();
         let version = embedded::subscription(&metadata).map_or(0, |subscription| subscription.version);
         let assignment = embedded::assignment(version, &self.to_topic_names(&member.stored.assigned));
         if let Some(member) = self.members.get_mut(&sync.member) {
@@ -200,7 +200,7 @@ impl Group {
             member.stored.target.iter().any(|(topic, list)| list.iter().any(|partition| free(topic, partition)))
         };
         let has_step = match member.stored.state {
-            _ if member.stored.member_epoch < self.epoch => true,
+            _ if member.stored.member_epoch < self.core.epoch => true,
             MemberState::Unrevoked => true,
             MemberState::Unreleased => waits_in_vain(),
             MemberState::Stable => false,
@@ -217,21 +217,21 @@ impl Group {
     pub(crate) fn classic_leave(&mut self, leaver: &Leaver, now: Millis) -> (Result<(), GroupError>, Vec<Effect>) {
         let outcome = self.take_leaver(leaver);
         self.process_changes(now);
-        (outcome, self.take_effects())
+        (outcome, self.core.take_effects())
     }
 
     fn take_leaver(&mut self, leaver: &Leaver) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         let id = self.leaver_id(&leaver.member, leaver.instance.as_deref())?;
-        if self.remove_member(&id, &GroupError::UnknownMember).is_none() {
+        if self.take_member(&id, &GroupError::UnknownMember).is_none() {
             return Err(GroupError::UnknownMember);
         }
-        self.add_rebalance_cause(RebalanceReason::MemberLeft(id));
+        self.core.add_cause(RebalanceReason::MemberLeft(id));
         Ok(())
     }
 
     fn check_classic(&self, id: &str, instance: Option<&str>, generation: i32) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         if let Some(instance) = instance {
             match self.statics.get(instance) {
                 None => return Err(GroupError::UnknownMember),
@@ -245,12 +245,12 @@ impl Group {
 
     /// Converts topic names to ids. Topics that do not exist are left out.
     pub(super) fn to_topic_ids(&self, named: &Named) -> TopicPartitions {
-        let id = |name: &String| self.image.topic_ids.get(name).copied();
+        let id = |name: &String| self.core.image.topic_ids.get(name).copied();
         named.iter().filter_map(|(name, partitions)| Some((id(name)?, partitions.clone()))).collect()
     }
 
     pub(super) fn to_topic_names(&self, assigned: &TopicPartitions) -> Named {
-        to_topic_names(assigned, &self.image)
+        to_topic_names(assigned, &self.core.image)
     }
 }
 

@@ -14,6 +14,7 @@ use crate::error::GroupError;
 use crate::limits::refuses;
 use crate::settings::Rules;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use bytes::Bytes;
 use highwater_metadata::group_change::{
     ClassicMember, ClassicPart, ConsumerMember, GroupMember, MemberState, RebalanceReason,
@@ -46,11 +47,9 @@ pub(crate) fn is_upgradable(group: &classic::Group, rules: &Rules) -> bool {
 impl Group {
     /// Creates a group of this protocol from the members of a classic group.
     pub(crate) fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
-        let mut group = Group::new(name, rules, handover.epoch, now);
-        group.set_image(image);
-        group.seen = image.topic_ids.clone();
-        group.draft = handover.draft;
-        group.is_stored = handover.is_stored;
+        let mut group = Group::new(name, rules, handover.epoch, image, now);
+        group.core.draft = handover.draft;
+        group.core.is_stored = handover.is_stored;
         for (id, member) in handover.members {
             let stored = group.to_consumer_member(member);
             // A partition has one owner, even if the leader of the classic group assigned it to two members.
@@ -67,18 +66,18 @@ impl Group {
         }
         group.restart_sessions(now);
         // Only the group's epoch rises to the highest one given out. Members keep the generation that they were told.
-        group.epoch = handover.highest_issued_epoch.max(group.epoch);
-        group.assignment_epoch = group.epoch;
-        group.is_dirty = true;
+        group.core.epoch = handover.highest_issued_epoch.max(group.core.epoch);
+        group.assignment_epoch = group.core.epoch;
+        group.core.is_dirty = true;
         if group.members.is_empty() {
             return group;
         }
-        group.add_rebalance_cause(RebalanceReason::ProtocolChanged);
+        group.core.add_cause(RebalanceReason::ProtocolChanged);
         group
     }
 
     pub(super) fn to_consumer_member(&self, member: ClassicMember) -> ConsumerMember {
-        let first = member.protocols.first().map(|(_, blob)| self.draft.bytes(*blob)).unwrap_or_default();
+        let first = member.protocols.first().map(|(_, blob)| self.core.draft.bytes(*blob)).unwrap_or_default();
         let subscription = embedded::subscription(&first).unwrap_or_default();
         let assigned = embedded::read_assignment(&member.assignment).unwrap_or_default();
         let mut topics = subscription.topics;
@@ -91,8 +90,8 @@ impl Group {
             client_host: member.client_host,
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             subscribed_topics: topics,
-            member_epoch: self.epoch,
-            previous_epoch: self.epoch,
+            member_epoch: self.core.epoch,
+            previous_epoch: self.core.epoch,
             assigned: self.to_topic_ids(&assigned),
             classic: Some(ClassicPart { session_timeout_ms: member.session_timeout_ms, protocols: member.protocols }),
             ..ConsumerMember::default()
@@ -106,7 +105,7 @@ impl Group {
     pub(super) fn claim_unrevoked(&mut self, id: &str) {
         let Some(member) = self.members.get(id) else { return };
         let protocols = member.stored.classic.iter().flat_map(|classic| &classic.protocols);
-        let first = protocols.map(|(_, blob)| self.draft.bytes(*blob)).next().unwrap_or_default();
+        let first = protocols.map(|(_, blob)| self.core.draft.bytes(*blob)).next().unwrap_or_default();
         let mut claimed = self.to_topic_ids(&embedded::subscription(&first).unwrap_or_default().owned);
         for (topic, partitions) in &mut claimed {
             partitions.retain(|partition| !self.owners.contains_key(&(*topic, *partition)));
@@ -119,27 +118,20 @@ impl Group {
         self.mark_changed(id);
     }
 
-    pub(crate) fn rules(&self) -> &Rules {
-        &self.rules
-    }
-
     /// Tells whether the group must become classic. All of its members speak the classic protocol, and the policy and
     /// the size limit allow it.
     pub(crate) fn wants_downgrade(&self) -> bool {
-        self.rules.consumer.downgrades
-            && self.end_error.is_none()
+        self.core.rules.consumer.downgrades
+            && self.core.end_error.is_none()
             && !self.members.is_empty()
-            && self.members.len() <= self.rules.group_size_max
+            && self.members.len() <= self.core.rules.group_size_max
             && self.members.values().all(Member::is_classic)
     }
 
     /// Hands all members over to the classic protocol. Members with a parked request are told to join again, and those
     /// that are leaving are told that they have left.
     pub(crate) fn hand_over(mut self) -> (Handover, Vec<Effect>) {
-        let mut effects: Vec<Effect> = std::mem::take(&mut self.leavers)
-            .into_iter()
-            .map(|(ticket, answer, _)| Effect::HeartbeatAnswered(ticket, Ok(answer)))
-            .collect();
+        let mut effects = self.core.dismiss_leavers();
         effects.extend(self.end(GroupError::RebalanceInProgress));
         // Leave out members that do not know their ids yet. Such a client may be gone, and the others would wait for
         // it. If it is there, it joins as a new member.
@@ -147,21 +139,27 @@ impl Group {
         let ghosts: Vec<String> =
             self.members.iter().filter(|(_, member)| is_ghost(member)).map(|(id, _)| id.clone()).collect();
         for id in &ghosts {
-            self.remove_member(id, &GroupError::RebalanceInProgress);
+            self.take_member(id, &GroupError::RebalanceInProgress);
         }
         // Continue from the last generation that any member was told. Members then learn from their heartbeats that
         // they must join again.
         let told = self.members.values().map(|member| member.stored.member_epoch).filter(|epoch| *epoch > 0).max();
-        let epoch = told.unwrap_or(self.epoch);
+        let epoch = told.unwrap_or(self.core.epoch);
         let members = std::mem::take(&mut self.members);
         let members = members.into_entries().map(|(id, member)| {
             let classic = member.stored.classic.clone().unwrap_or_default();
-            let first = classic.protocols.first().map(|(_, blob)| self.draft.bytes(*blob)).unwrap_or_default();
-            (id, to_classic_member(member.stored, classic, &first, &self.image))
+            let first = classic.protocols.first().map(|(_, blob)| self.core.draft.bytes(*blob)).unwrap_or_default();
+            (id, to_classic_member(member.stored, classic, &first, &self.core.image))
         });
         let members = members.collect();
         (
-            Handover { epoch, highest_issued_epoch: self.epoch, members, draft: self.draft, is_stored: self.is_stored },
+            Handover {
+                epoch,
+                highest_issued_epoch: self.core.epoch,
+                members,
+                draft: self.core.draft,
+                is_stored: self.core.is_stored,
+            },
             effects,
         )
     }

@@ -1,41 +1,9 @@
 //! Describes a group for ConsumerGroupDescribe, ListGroups and operators.
 
 use super::group::Group;
+use crate::phase::Phase;
 use highwater_metadata::group_change::TopicPartitions;
 use std::collections::BTreeSet;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
-    Empty,
-    Assigning,
-    Reconciling,
-    Stable,
-    Dead,
-}
-
-impl Phase {
-    /// Returns Kafka's name of the state.
-    pub fn name(self) -> &'static str {
-        match self {
-            Phase::Empty => "Empty",
-            Phase::Assigning => "Assigning",
-            Phase::Reconciling => "Reconciling",
-            Phase::Stable => "Stable",
-            Phase::Dead => "Dead",
-        }
-    }
-
-    /// Returns the state as a label of a metric.
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Phase::Empty => "empty",
-            Phase::Assigning => "assigning",
-            Phase::Reconciling => "reconciling",
-            Phase::Stable => "stable",
-            Phase::Dead => "dead",
-        }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
@@ -66,11 +34,11 @@ pub struct MemberDescription {
 
 impl Group {
     pub(crate) fn phase(&self) -> Phase {
-        if self.end_error.is_some() {
+        if self.core.end_error.is_some() {
             Phase::Dead
         } else if self.members.is_empty() {
             Phase::Empty
-        } else if self.causes.is_some() {
+        } else if self.core.causes.is_some() {
             Phase::Assigning
         } else if self.members.values().all(|member| member.is_reconciled(self.assignment_epoch)) {
             Phase::Stable
@@ -99,7 +67,7 @@ impl Group {
         });
         Description {
             phase: self.phase(),
-            epoch: self.epoch,
+            epoch: self.core.epoch,
             assignment_epoch: self.assignment_epoch,
             assignor: self.assignor.name(),
             members: members.collect(),
@@ -120,7 +88,7 @@ impl Group {
 
     /// Tells whether any member subscribes to the topic, by name or by pattern.
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
-        let id = self.image.topic_ids.get(topic);
+        let id = self.core.image.topic_ids.get(topic);
         let matches =
             |text: &String| id.is_some_and(|id| self.patterns.get(text).is_some_and(|topics| topics.contains(id)));
         self.members.values().any(|member| {

@@ -1,15 +1,18 @@
 //! Handles ConsumerGroupHeartbeat: admits members, takes their subscriptions, and lets them leave.
 
 use super::group::Group;
-use super::member::{Member, ParkedRequest, Request};
+use super::member::{Member, Report};
 use super::reconcile::is_subset;
 use super::regex::{Pattern, PatternError};
 use super::requests::{Heartbeat, HeartbeatAnswer, JOIN, LEAVE, LEAVE_STATIC};
 use super::visibility::Visibility;
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, Request, Ticket};
 use crate::error::GroupError;
+use crate::group_core::Parked;
 use crate::limits::refuses;
+use crate::settings::WAITING_MEMBER_INTERVAL_MS;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::{ConsumerMember, MemberState, RebalanceReason, TopicPartitions};
 use highwater_telemetry::limits;
@@ -18,10 +21,10 @@ impl Group {
     /// Handles a heartbeat that has passed [`Heartbeat::check`].
     pub(crate) fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.take_heartbeat(ticket, beat, now) {
-            self.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
+            self.core.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
         }
         self.process_changes(now);
-        self.take_effects()
+        self.core.take_effects()
     }
 
     /// Handles the heartbeat of the member that converts a classic group to this protocol. On an error the caller drops
@@ -37,11 +40,11 @@ impl Group {
             return Err(GroupError::MemberTooLarge);
         }
         self.process_changes(now);
-        Ok(self.take_effects())
+        Ok(self.core.take_effects())
     }
 
     fn take_heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         if matches!(beat.epoch, LEAVE | LEAVE_STATIC) {
             return self.leave(ticket, &beat, now);
         }
@@ -55,32 +58,36 @@ impl Group {
         self.store_subscription(&beat, is_new);
         self.update_visibility(&beat, is_new);
         self.refresh_session(&beat.member, now);
-        let member = self.members.get_mut(&beat.member).expect("the member was admitted above");
+        let member = &self.members[&beat.member];
         // A member that may have missed an answer is told its assignment again.
         let has_other = beat.owned.as_ref().is_some_and(|owned| *owned != member.stored.assigned);
         let wants_all = !names_current_epoch || has_other || member.has_unsent_changes || beat.is_full();
-        let parked = ParkedRequest {
-            request: Request::Heartbeat(ticket),
-            owned: beat.owned,
-            known: (!wants_all).then(|| member.stored.assigned.clone()),
-            is_written: false,
-        };
-        if self.writing.is_some() && self.members[&beat.member].is_reconciled_and_saved(self.assignment_epoch) {
-            let answer = self.heartbeat_answer(&beat.member, parked.known.as_ref());
-            self.effects.push(Effect::HeartbeatAnswered(ticket, Ok(answer)));
+        let known = (!wants_all).then(|| member.stored.assigned.clone());
+        let has_no_news = member.is_reconciled(self.assignment_epoch) && !self.core.draft.is_changed(&beat.member);
+        if has_no_news && self.core.writing.is_some() {
+            let answer = self.heartbeat_answer(&beat.member, known.as_ref());
+            self.core.effects.push(Effect::HeartbeatAnswered(ticket, Ok(answer)));
         } else {
-            self.park(&beat.member, parked);
+            let (request, report) = (Request::Heartbeat(ticket), Report { owned: beat.owned, known });
+            self.core.park(&beat.member, Parked { request, report, awaits_write: false });
         }
         Ok(())
     }
 
-    /// Parks a member's request until the member's state is committed. An older parked request is refused, because the
-    /// client gave it up when it sent this one.
-    pub(super) fn park(&mut self, id: &str, parked: ParkedRequest) {
-        let Some(member) = self.members.get_mut(id) else { return };
-        self.parked_members.insert(id.to_string());
-        if let Some(older) = member.parked.replace(parked) {
-            self.refuse(older.request, GroupError::NotAvailable);
+    /// Builds the answer to a heartbeat. It leaves the assignment out if that is `known`, the one that the member
+    /// already has.
+    pub(super) fn heartbeat_answer(&self, id: &str, known: Option<&TopicPartitions>) -> HeartbeatAnswer {
+        let member = &self.members[id];
+        let (_, interval_ms) = self.session_and_heartbeat_ms();
+        // A member that waits for others to release partitions sends heartbeats more often, so that the rebalance is
+        // short.
+        let waits = member.stored.state == MemberState::Unreleased;
+        let interval_ms = if waits { interval_ms.min(WAITING_MEMBER_INTERVAL_MS) } else { interval_ms };
+        HeartbeatAnswer {
+            member: id.to_string(),
+            epoch: member.stored.member_epoch,
+            interval_ms,
+            assignment: (known != Some(&member.stored.assigned)).then(|| member.stored.assigned.clone()),
         }
     }
 
@@ -124,7 +131,7 @@ impl Group {
     pub(super) fn add(&mut self, id: &str, instance: Option<String>) {
         let stored = ConsumerMember { instance_id: instance, ..ConsumerMember::default() };
         self.insert(id.to_string(), Member { stored, ..Member::default() });
-        self.add_rebalance_cause(RebalanceReason::MemberJoined(id.to_string()));
+        self.core.add_cause(RebalanceReason::MemberJoined(id.to_string()));
     }
 
     /// Checks that the group and the member stay within their limits in bytes.
@@ -140,14 +147,19 @@ impl Group {
     }
 
     pub(super) fn check_group_bytes(&self, bytes: usize) -> Result<(), GroupError> {
-        let is_full =
-            refuses(&limits::GROUP_BYTES, &self.name, "more subscriptions", bytes, self.rules.limits.group_bytes);
+        let is_full = refuses(
+            &limits::GROUP_BYTES,
+            &self.core.name,
+            "more subscriptions",
+            bytes,
+            self.core.rules.limits.group_bytes,
+        );
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
     pub(super) fn check_size(&self) -> Result<(), GroupError> {
-        let (wanted, max) = (self.members.len() + 1, self.rules.consumer.size_max);
-        let is_full = refuses(&limits::CONSUMER_GROUP_SIZE, &self.name, "another member", wanted, max);
+        let (wanted, max) = (self.members.len() + 1, self.core.rules.consumer.size_max);
+        let is_full = refuses(&limits::CONSUMER_GROUP_SIZE, &self.core.name, "another member", wanted, max);
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
@@ -172,7 +184,7 @@ impl Group {
     /// Gives a static member's place to its new member id, and fences the former id. The member may have changed its
     /// protocol. There is no rebalance if its subscription is the same as before.
     pub(super) fn replace_static(&mut self, former: &str, id: &str) {
-        let mut member = self.remove_member(former, &GroupError::FencedInstance).expect("`statics` holds only members");
+        let mut member = self.take_member(former, &GroupError::FencedInstance).expect("`statics` holds only members");
         member.stored.member_epoch = JOIN;
         member.stored.previous_epoch = JOIN;
         member.stored.classic = None;
@@ -186,21 +198,21 @@ impl Group {
         if self.patterns.contains_key(text) {
             return Ok(());
         }
-        let max = self.rules.limits;
+        let max = self.core.rules.limits;
         if self.patterns.len() >= max.patterns {
             self.drop_unused_patterns();
         }
-        if refuses(&limits::GROUP_PATTERNS, &self.name, "another pattern", self.patterns.len() + 1, max.patterns) {
+        if refuses(&limits::GROUP_PATTERNS, &self.core.name, "another pattern", self.patterns.len() + 1, max.patterns) {
             return Err(GroupError::InvalidRegex);
         }
         let pattern = Pattern::within(text, max.pattern_bytes).map_err(|error| {
             if error == PatternError::TooLarge {
                 limits::GROUP_PATTERN_BYTES
-                    .note_refusal(format_args!("group '{:.255}': refused a large pattern", self.name));
+                    .note_refusal(format_args!("group '{:.255}': refused a large pattern", self.core.name));
             }
             GroupError::InvalidRegex
         })?;
-        let topics = pattern.resolve(&self.image);
+        let topics = pattern.resolve(&self.core.image);
         self.patterns.insert(text.clone(), topics);
         Ok(())
     }
@@ -249,7 +261,7 @@ impl Group {
         }
         self.note_changes(&beat.member, &before, is_new);
         for (_, blob) in former.iter().flat_map(|classic| &classic.protocols) {
-            self.draft.release(*blob);
+            self.core.draft.release(*blob);
         }
     }
 
@@ -262,10 +274,11 @@ impl Group {
             return;
         }
         let matching = member.stored.subscribed_regex.as_ref().and_then(|text| self.patterns.get(text));
-        let differs =
-            |topic: &TopicId| before.includes(&self.image, *topic) != member.visibility.includes(&self.image, *topic);
+        let differs = |topic: &TopicId| {
+            before.includes(&self.core.image, *topic) != member.visibility.includes(&self.core.image, *topic)
+        };
         if matching.into_iter().flatten().any(differs) {
-            self.add_rebalance_cause(RebalanceReason::SubscriptionChanged(beat.member.clone()));
+            self.core.add_cause(RebalanceReason::SubscriptionChanged(beat.member.clone()));
         }
     }
 
@@ -285,11 +298,11 @@ impl Group {
             return;
         }
         if is_subscription_new {
-            self.add_rebalance_cause(RebalanceReason::SubscriptionChanged(id.to_string()));
+            self.core.add_cause(RebalanceReason::SubscriptionChanged(id.to_string()));
         } else if is_assignor_new {
             let preferred = super::target::preferred_assignor(self.members.values().map(|member| &member.stored));
             if preferred != self.assignor {
-                self.add_rebalance_cause(RebalanceReason::AssignorChanged(preferred.name().to_string()));
+                self.core.add_cause(RebalanceReason::AssignorChanged(preferred.name().to_string()));
             }
         }
     }
@@ -313,24 +326,19 @@ impl Group {
             member.stored.member_epoch = LEAVE_STATIC;
             member.stored.state = MemberState::Stable;
             member.rebalance_deadline = None;
-            let older = member.parked.take();
             let given_up = std::mem::take(&mut member.stored.pending_revocation);
             for partition in given_up.iter().flat_map(|(t, list)| list.iter().map(move |p| (*t, *p))) {
                 self.owners.remove(&partition);
             }
-            self.parked_members.remove(&id);
-            if let Some(older) = older {
-                self.refuse(older.request, GroupError::NotAvailable);
-            }
+            self.core.refuse_parked(&id, &GroupError::NotAvailable);
             self.refresh_session(&id, now);
             self.mark_changed(&id);
         } else {
-            self.remove_member(&id, &GroupError::UnknownMember);
-            self.add_rebalance_cause(RebalanceReason::MemberLeft(id));
+            self.remove_member(&id, RebalanceReason::MemberLeft(id.clone()), now);
         }
         let answer =
             HeartbeatAnswer { member: beat.member.clone(), epoch: beat.epoch, interval_ms: 0, assignment: None };
-        self.leavers.push((ticket, answer, None));
+        self.core.add_leaver(Request::Heartbeat(ticket), Effect::HeartbeatAnswered(ticket, Ok(answer)));
         Ok(())
     }
 }

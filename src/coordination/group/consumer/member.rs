@@ -3,8 +3,6 @@
 use super::reconcile;
 use super::visibility::Visibility;
 use crate::draft::Draft;
-use crate::effect::{Attempt, Effect, Ticket};
-use crate::error::GroupError;
 use crate::timers::{Millis, to_millis};
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::{ConsumerMember, MemberState, TopicPartitions};
@@ -27,8 +25,6 @@ pub(super) struct Member {
     pub visibility: Visibility,
     /// The member's share in the group's byte count.
     pub counted: MemberBytes,
-    /// The first write that holds the member's latest change; `None` if the image holds the member as it is.
-    pub unsaved: Option<Attempt>,
     /// The member has had an answer, so it knows its id.
     pub knows_its_id: bool,
     /// The member's epoch or assignment changed after its last answer.
@@ -38,36 +34,15 @@ pub(super) struct Member {
     /// When the member must have revoked the partitions that it was asked to revoke. A classic member must have joined
     /// again, or synced, by then.
     pub rebalance_deadline: Option<Millis>,
-    pub parked: Option<ParkedRequest>,
 }
 
-/// A parked request of the member. It is answered once the member's state is committed.
+/// The partitions that the response to a parked request depends on.
 #[derive(Clone, Debug)]
-pub(super) struct ParkedRequest {
-    pub request: Request,
+pub(crate) struct Report {
     /// The partitions that the member says it owns.
     pub owned: Option<TopicPartitions>,
     /// The assignment that the member already knows; `None` if it must be told in any case.
     pub known: Option<TopicPartitions>,
-    /// The write that is under way holds the member's state.
-    pub is_written: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
-    Heartbeat(Ticket),
-    /// A JoinGroup of the classic protocol.
-    Join(Ticket),
-}
-
-impl Request {
-    /// Returns the effect that answers the request with an error.
-    pub(crate) fn refusal(self, why: GroupError) -> Effect {
-        match self {
-            Request::Heartbeat(ticket) => Effect::HeartbeatAnswered(ticket, Err(why)),
-            Request::Join(ticket) => Effect::Joined(ticket, Err(why)),
-        }
-    }
 }
 
 impl Member {
@@ -77,18 +52,11 @@ impl Member {
 
     /// Returns the deadline for the member's part in the rebalance, if it still has one to do. A member that says it
     /// revoked everything has no deadline, because its parked heartbeat only waits for Raft.
-    pub(crate) fn unmet_rebalance_deadline(&self) -> Option<Millis> {
-        let owned = self.parked.as_ref().and_then(|parked| parked.owned.as_ref());
+    pub(crate) fn unmet_rebalance_deadline(&self, owned: Option<&TopicPartitions>) -> Option<Millis> {
         let has_revoked = self.stored.state == MemberState::Unrevoked
             && owned
                 .is_some_and(|owned| reconcile::overlap_and_rest(owned, &self.stored.pending_revocation).0.is_empty());
         self.rebalance_deadline.filter(|_| !has_revoked)
-    }
-
-    /// Tells whether the member has reached its target and all of its state is committed. A heartbeat then tells it
-    /// nothing new.
-    pub(crate) fn is_reconciled_and_saved(&self, assignment_epoch: i32) -> bool {
-        self.unsaved.is_none() && self.is_reconciled(assignment_epoch)
     }
 
     pub(crate) fn is_reconciled(&self, assignment_epoch: i32) -> bool {

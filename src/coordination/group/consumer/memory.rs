@@ -15,8 +15,7 @@ const TOPIC_BYTES: usize = 32;
 impl Group {
     /// Returns the dormant form of an empty group; `None` while it has work left.
     pub(crate) fn to_dormant(&self) -> Option<DormantGroup> {
-        let is_saved = self.is_stored && !self.is_dirty && self.writing.is_none() && self.draft.is_unchanged();
-        (is_saved && self.causes.is_none() && self.leavers.is_empty()).then(|| DormantGroup::new(self.header(), true))
+        self.core.is_idle().then(|| DormantGroup::new(self.header(), true))
     }
 
     /// Estimates the heap beyond the fixed sizes of a group and its members.
@@ -28,12 +27,12 @@ impl Group {
         let assigned: usize = self.assigned_counts.0.values().map(|count| count.unsigned_abs() as usize).sum();
         let partitions =
             self.owners.len().max(assigned) * OWNER_BYTES + self.assigned_counts.0.len() * ASSIGNED_TOPIC_BYTES;
-        members + partitions + topics * TOPIC_BYTES + self.draft.heap_bytes()
+        members + partitions + topics * TOPIC_BYTES + self.core.draft.heap_bytes()
     }
 
     /// Returns the partitions that the group has already, if the node has no memory for more.
     pub(super) fn counts_max(&self) -> Option<PartitionCounts> {
-        let mut counts = (!self.may_grow).then(|| self.assigned_counts.clone())?;
+        let mut counts = (!self.core.may_grow).then(|| self.assigned_counts.clone())?;
         for (topic, partitions) in
             self.members.values().flat_map(|member| member.stored.target.iter().chain(&member.stored.assigned))
         {

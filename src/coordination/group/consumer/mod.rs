@@ -16,7 +16,6 @@
 
 mod bound;
 mod classic_members;
-mod commit;
 mod convert;
 mod describe;
 #[cfg(test)]
@@ -35,9 +34,10 @@ mod restore;
 mod target;
 #[cfg(test)]
 pub(super) mod testing;
+mod topics;
 mod upkeep;
 mod visibility;
 
 pub(crate) use convert::{finish_torn_downgrade, is_upgradable, may_upgrade};
-pub use describe::{Description, MemberDescription, Phase};
+pub use describe::{Description, MemberDescription};
 pub(crate) use group::Group;

@@ -17,7 +17,7 @@ impl Group {
         knows_epochs: bool,
         mut partitions: impl Iterator<Item = (&'a str, i32)>,
     ) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         // The caller is an operator, or a consumer that assigns its own partitions.
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
@@ -31,7 +31,7 @@ impl Group {
         }
         let known = self.members.get(member).ok_or(GroupError::UnknownMember)?;
         let has_since = |(topic, partition): (&str, i32)| {
-            let owner = self.image.topic_ids.get(topic).and_then(|topic| self.owners.get(&(*topic, partition)));
+            let owner = self.core.image.topic_ids.get(topic).and_then(|topic| self.owners.get(&(*topic, partition)));
             owner.is_some_and(|owner| *owner.member == *member && owner.since <= epoch)
         };
         let current = known.stored.member_epoch;
@@ -41,7 +41,7 @@ impl Group {
     /// Checks whether a producer may commit these offsets in its transaction.
     pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         if !commit.names_member() {
-            return self.check_alive();
+            return self.core.check_alive();
         }
         let partitions = commit.offsets.iter().map(|write| (&*write.topic, write.partition));
         match self.check_offset_commit(&commit.member, commit.instance.as_deref(), commit.generation, true, partitions)
@@ -54,7 +54,7 @@ impl Group {
 
     /// Checks whether the caller may fetch offsets now. A caller that names no member always may.
     pub(crate) fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         match member {
             None if epoch < 0 => Ok(()),
             member => self.check_member_epoch(member.unwrap_or_default(), epoch),
@@ -66,7 +66,7 @@ impl Group {
         let stored = &member.stored;
         // The member cannot know its new epoch while that is being committed. Until then it keeps its partitions and
         // names the previous epoch.
-        let is_on_its_way = member.has_unsent_changes && member.unsaved.is_some();
+        let is_on_its_way = member.has_unsent_changes && self.core.draft.is_changed(id);
         let is_before = (1..stored.member_epoch).contains(&epoch) && epoch == stored.previous_epoch;
         if epoch == stored.member_epoch || is_on_its_way && is_before { Ok(()) } else { Err(other_epoch(member)) }
     }

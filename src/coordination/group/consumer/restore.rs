@@ -10,6 +10,7 @@ use crate::assignor::Assignor;
 use crate::draft::Draft;
 use crate::settings::Rules;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::*;
 use highwater_metadata::image::{Image, groups};
@@ -20,11 +21,9 @@ impl Group {
     /// Restores a group from its stored state. The caller calls [`Group::topics_changed`] next, which finds the topics
     /// that changed while there was no coordinator.
     pub(crate) fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
-        let mut group = Group::new(name, rules, stored.header.epoch(), now);
-        group.set_image(image);
-        group.seen = image.topic_ids.clone();
-        group.is_stored = true;
-        group.draft = Draft::restore(stored);
+        let mut group = Group::new(name, rules, stored.header.epoch(), image, now);
+        group.core.is_stored = true;
+        group.core.draft = Draft::restore(stored);
         let GroupHeader::Consumer { assignment_epoch, topics_hash, assignor, is_whole, .. } = &stored.header else {
             return group;
         };
@@ -33,7 +32,7 @@ impl Group {
         let mut left_behind = Vec::new();
         for (id, member) in &stored.members {
             for blob in member.blobs() {
-                group.draft.adopt(blob);
+                group.core.draft.adopt(blob);
             }
             let member = match member.as_ref() {
                 GroupMember::Consumer(member) => member.clone(),
@@ -42,7 +41,7 @@ impl Group {
                 GroupMember::Classic(member) => {
                     left_behind.push(id);
                     let taken = group.to_consumer_member(member.clone());
-                    let epoch = (group.epoch - 1).max(0);
+                    let epoch = (group.core.epoch - 1).max(0);
                     let target = taken.assigned.clone();
                     ConsumerMember { member_epoch: epoch, previous_epoch: epoch, target, ..taken }
                 }
@@ -76,7 +75,7 @@ impl Group {
         }
         left_behind.into_iter().for_each(|id| group.claim_unrevoked(id));
         if !group.members.is_empty() {
-            group.empty_check = None;
+            group.core.empty_check = None;
         }
         group.restart_sessions(now);
         if rules.consumer.has_acls {
@@ -88,13 +87,13 @@ impl Group {
         if [*topics_hash, !topics_hash].contains(&group.partition_counts.hash()) {
             group.assigned_counts = group.partition_counts.clone();
         }
-        if !is_whole || group.assignment_epoch != group.epoch {
-            group.add_rebalance_cause(RebalanceReason::CoordinatorMoved);
+        if !is_whole || group.assignment_epoch != group.core.epoch {
+            group.core.add_cause(RebalanceReason::CoordinatorMoved);
         } else if group.partition_counts.hash() != *topics_hash && !group.members.is_empty() {
             // The stored hash does not tell which topic changed, so the reason names the first one.
             let first = group.partition_counts.0.keys().next().and_then(|topic| image.topic(*topic));
             let name = first.map(|topic| topic.name.clone()).unwrap_or_default();
-            group.add_rebalance_cause(RebalanceReason::PartitionsChanged(name));
+            group.core.add_cause(RebalanceReason::PartitionsChanged(name));
         }
         group
     }

@@ -5,6 +5,7 @@ use crate::classic::requests::Join;
 use crate::consumer::requests::{Heartbeat, JOIN};
 use crate::effect::{Effect, Ticket};
 use crate::error::GroupError;
+use crate::phase::Phase;
 use crate::streams::requests::Heartbeat as StreamsHeartbeat;
 use crate::timers::Millis;
 use crate::{classic, consumer, streams};
@@ -60,7 +61,7 @@ impl Machine {
         let (rules, (handover, mut effects)) = match self {
             Machine::Streams(group) => return group.heartbeat(ticket, beat, now).unwrap_or_else(refused),
             Machine::Classic(group) if is_empty => (*group.rules(), group.clone().hand_over()),
-            Machine::Consumer(group) if is_empty => (*group.rules(), group.clone().hand_over()),
+            Machine::Consumer(group) if is_empty => (group.core.rules, group.clone().hand_over()),
             _ => return refused(if is_dead { GroupError::NotAvailable } else { GroupError::OtherType(type_name) }),
         };
         let mut group = streams::Group::take_over(name, rules, handover, image, now);
@@ -75,11 +76,11 @@ impl Machine {
     /// Turns an empty streams group into an empty classic one, which members of either protocol can join.
     fn give_up_streams(&mut self, now: Millis) -> Vec<Effect> {
         let Machine::Streams(group) = self else { return Vec::new() };
-        if group.phase() != streams::Phase::Empty {
+        if group.phase() != Phase::Empty {
             return Vec::new();
         }
         let (handover, mut effects) = group.clone().hand_over();
-        let (group, told) = classic::Group::take_over(*group.rules(), handover, now);
+        let (group, told) = classic::Group::take_over(group.core.rules, handover, now);
         effects.extend(told);
         *self = Machine::Classic(Box::new(group));
         effects
@@ -96,8 +97,8 @@ impl Machine {
 
     fn become_classic(&mut self, now: Millis) -> Vec<Effect> {
         let Machine::Consumer(group) = self else { return Vec::new() };
-        let rules = *group.rules();
-        let group = std::mem::replace(&mut **group, consumer::Group::new("", rules, 0, now));
+        let rules = group.core.rules;
+        let group = std::mem::replace(&mut **group, consumer::Group::new("", rules, 0, &Arc::default(), now));
         let (handover, mut effects) = group.hand_over();
         let (group, told) = classic::Group::take_over(rules, handover, now);
         effects.extend(told);
@@ -108,11 +109,9 @@ impl Machine {
     pub(crate) fn join(&mut self, ticket: Ticket, join: &Join, fresh_id: String, now: Millis) -> Vec<Effect> {
         let mut effects = if join.member.is_empty() { self.give_up_streams(now) } else { Vec::new() };
         match self {
-            Machine::Consumer(group) if group.phase() == consumer::Phase::Empty => effects = self.become_classic(now),
+            Machine::Consumer(group) if group.phase() == Phase::Empty => effects = self.become_classic(now),
             // Refuse the classic member: the group would keep members of both protocols for ever (KAFKA-20640).
-            Machine::Consumer(group)
-                if group.phase() != consumer::Phase::Dead && !group.rules().consumer.migrates() =>
-            {
+            Machine::Consumer(group) if group.phase() != Phase::Dead && !group.core.rules.consumer.migrates() => {
                 return vec![Effect::Joined(ticket, Err(GroupError::InconsistentProtocol))];
             }
             _ => {}

@@ -41,9 +41,9 @@ impl Machine {
     /// Returns the flag that allows larger assignments; `None` if the coordinator computes none for this group.
     pub(crate) fn may_grow(&mut self) -> Option<&mut bool> {
         match self {
-            Machine::Consumer(group) => Some(&mut group.may_grow),
-            Machine::Share(group) => Some(&mut group.may_grow),
-            Machine::Streams(group) => Some(&mut group.may_grow),
+            Machine::Consumer(group) => Some(&mut group.core.may_grow),
+            Machine::Share(group) => Some(&mut group.core.may_grow),
+            Machine::Streams(group) => Some(&mut group.core.may_grow),
             Machine::Classic(_) | Machine::Dormant(_) => None,
         }
     }

@@ -19,6 +19,7 @@ use crate::effect::{Attempt, Effect, Ticket};
 use crate::error::GroupError;
 use crate::settings::Settings;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_ids::{LeaderEpoch, PartitionEpoch, TopicId};
 use highwater_metadata::group_change::{GroupHeader, GroupMember, GroupWrite, TopicPartitions};
 use highwater_metadata::image::topics::{Partition, Topic};
@@ -42,7 +43,7 @@ impl World {
         match *words {
             ["topic", name, count] => {
                 self.set_topic(name, count.parse().unwrap());
-                self.group.set_image(Arc::new(self.image.clone()));
+                self.group.core.image = Arc::new(self.image.clone());
                 // No group exists before its first member.
                 if self.senders.is_empty() { Vec::new() } else { self.group.topics_changed(self.now) }
             }
@@ -74,16 +75,17 @@ impl World {
             ["move"] => {
                 let mut effects = self.group.end(GroupError::NotCoordinator);
                 let (stored, image) = (self.stored.as_ref().unwrap(), Arc::new(self.image.clone()));
-                (self.group, self.writing) = (Group::restore("g", self.group.rules, stored, &image, self.now), None);
+                (self.group, self.writing) =
+                    (Group::restore("g", self.group.core.rules, stored, &image, self.now), None);
                 effects.extend(self.group.topics_changed(self.now));
                 effects
             }
             ["memory", state] => {
-                self.group.may_grow = state == "free";
+                self.group.core.may_grow = state == "free";
                 self.group.topics_changed(self.now)
             }
             ["size", count] => {
-                self.group.rules.share.size_max = count.parse().unwrap();
+                self.group.core.rules.share.size_max = count.parse().unwrap();
                 Vec::new()
             }
             _ => panic!("unknown event {words:?}"),

@@ -2,12 +2,13 @@
 
 use super::group::{Group, member_bytes};
 use super::requests::Heartbeat;
-use crate::causes::Causes;
-use crate::consumer::requests::{JOIN, LEAVE};
-use crate::effect::{Effect, Ticket};
+use crate::consumer::requests::{HeartbeatAnswer, JOIN, LEAVE};
+use crate::effect::{Effect, Request, Ticket};
 use crate::error::GroupError;
+use crate::group_core::Parked;
 use crate::limits::refuses;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_metadata::group_change::{RebalanceReason, ShareMember};
 use highwater_telemetry::limits;
 
@@ -15,20 +16,22 @@ impl Group {
     /// Responds at once, unless the member has changes that are not committed yet.
     pub(crate) fn heartbeat(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Vec<Effect> {
         if let Err(error) = self.accept(ticket, beat, now) {
-            self.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
+            self.core.effects.push(Effect::HeartbeatAnswered(ticket, Err(error)));
         }
-        self.finish_event(now)
+        self.process_changes(now);
+        self.core.take_effects()
     }
 
     fn accept(&mut self, ticket: Ticket, beat: Heartbeat, now: Millis) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         let (id, epoch) = (beat.member.clone(), beat.epoch);
         match (self.members.get(&id).map(|member| &member.stored), epoch) {
             (_, JOIN) => {}
             (None, _) => return Err(GroupError::UnknownMember),
             (Some(_), LEAVE) => {
-                self.remove_member(&id, RebalanceReason::MemberLeft(id.clone()));
-                self.leavers.push((ticket, id, self.draft.next()));
+                self.remove_member(&id, RebalanceReason::MemberLeft(id.clone()), now);
+                let left = HeartbeatAnswer { member: id, epoch: LEAVE, interval_ms: 0, assignment: None };
+                self.core.add_leaver(Request::Heartbeat(ticket), Effect::HeartbeatAnswered(ticket, Ok(left)));
                 return Ok(());
             }
             // The member may have missed any epoch since the last one that it is known to have.
@@ -40,12 +43,8 @@ impl Group {
         self.update_member(beat)?;
         let member = self.members.get_mut(&id).expect("the member was just stored");
         member.confirmed_epoch = member.confirmed_epoch.max(epoch);
-        if let Some((replaced, _)) = member.parked.replace((ticket, known_epoch)) {
-            self.effects.push(Effect::HeartbeatAnswered(replaced, Err(GroupError::NotAvailable)));
-        }
-        if member.unsaved.is_none() {
-            self.respond(&id, now);
-        }
+        self.core.park(&id, Parked { request: Request::Heartbeat(ticket), report: known_epoch, awaits_write: true });
+        self.respond(&id, now);
         Ok(())
     }
 
@@ -72,25 +71,25 @@ impl Group {
             Some(_) => Some(RebalanceReason::SubscriptionChanged(id.clone())),
         };
         let bytes = self.bytes + member_bytes(&id, &next) - known.map_or(0, |known| member_bytes(&id, known));
-        let (name, size) = (&self.name, self.members.len() + 1);
+        let (name, size) = (&self.core.name, self.members.len() + 1);
         if (known.is_none()
-            && refuses(&limits::SHARE_GROUP_SIZE, name, "a new member", size, self.rules.share.size_max))
+            && refuses(&limits::SHARE_GROUP_SIZE, name, "a new member", size, self.core.rules.share.size_max))
             || (bytes > self.bytes
-                && refuses(&limits::GROUP_BYTES, name, "more bytes", bytes, self.rules.limits.group_bytes))
+                && refuses(&limits::GROUP_BYTES, name, "more bytes", bytes, self.core.rules.limits.group_bytes))
         {
             return Err(GroupError::GroupFull);
         }
         if self.members.is_empty() {
             // The index of the image also differs from the tenures of a deleted group with this name.
-            self.tenure = self.image.index.0.max(self.tenure + 1);
+            self.tenure = self.core.image.index.0.max(self.tenure + 1);
         }
-        (self.bytes, self.is_dirty) = (bytes, true);
-        self.draft.mark_changed(&id);
+        self.bytes = bytes;
+        self.core.mark_changed(&id);
         let member = self.members.entry(id).or_default();
-        (member.stored, member.unsaved) = (next, Some(self.draft.next()));
+        member.stored = next;
         if let Some(reason) = reason {
             member.needs_epoch = true;
-            Causes::add(&mut self.causes, reason, None);
+            self.core.add_cause(reason);
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl Coordinator {
 pub(super) fn check_share_group(state: &GroupState) -> Result<(), GroupError> {
     let is_unused = state.machine.is_unused() && state.offsets.is_empty();
     match &state.machine {
-        Machine::Share(group) => group.check_alive(),
+        Machine::Share(group) => group.core.check_alive(),
         dormant if dormant.is_share() => Ok(()),
         // The group is being removed, and its name will be free.
         other if other.is_dead() => Err(GroupError::NotAvailable),

@@ -12,8 +12,7 @@ const PARTITION_BYTES: usize = 56;
 impl Group {
     /// Returns the dormant form of an empty group; `None` while it has work left.
     pub(crate) fn to_dormant(&self) -> Option<DormantGroup> {
-        let is_saved = !self.is_dirty && self.writing.is_none() && self.draft.is_unchanged();
-        (is_saved && self.causes.is_none() && self.leavers.is_empty()).then(|| DormantGroup::new(self.header(), true))
+        self.core.is_idle().then(|| DormantGroup::new(self.header(), true))
     }
 
     /// Estimates the heap beyond the fixed sizes of a group and its members.
@@ -21,7 +20,7 @@ impl Group {
         // Partitions count before they are assigned, because that cannot be refused.
         let partitions: usize = self.assigned_topics.values().map(|(_, count)| count * PARTITION_BYTES).sum();
         let members = size_of::<[Member; 11]>() + 2 * self.bytes + self.assigned_bytes.max(partitions);
-        members + self.assigned_topics.len() * TOPIC_BYTES + self.draft.heap_bytes()
+        members + self.assigned_topics.len() * TOPIC_BYTES + self.core.draft.heap_bytes()
     }
 
     /// Returns how many partitions of a topic the group has memory for already.

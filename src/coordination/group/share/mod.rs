@@ -2,14 +2,14 @@
 //! themselves are handed out by `share/` on the partitions' leaders.
 //!
 //! ```text
-//! ShareGroupHeartbeat ─→ members ─→ heartbeat ─→ group ─→ rebalance ─→ assignor
-//!                                                  └─→ committer ─→ Raft
+//! ShareGroupHeartbeat ─→ members ─→ heartbeat ─→ upkeep ─→ rebalance ─→ assignor
+//!                                                   └─→ committer ─→ Raft
 //! Read- and WriteShareGroupState, resets, deletions ─→ state_store ─→ states ─→ records ─→ `__consumer_offsets`
 //! the start of a redrive, or its cancellation ─→ redrive ─→ state_store
-//! a timer, a new topic ─→ upkeep: the partitions that leaders should load, and the start of a new topic
+//! a timer, a new topic ─→ loads: the partitions that leaders should load, and the start of a new topic
 //! ```
 //!
-//! Only `members`, `mirrored`, `redrive`, `state_store` and `upkeep` take locks. The other files decide
+//! Only `loads`, `members`, `mirrored`, `redrive` and `state_store` take locks. The other files decide
 //! without a clock or a network.
 
 mod assignor;
@@ -17,6 +17,7 @@ mod assignor;
 mod golden;
 pub(super) mod group;
 mod heartbeat;
+mod loads;
 mod members;
 mod memory;
 mod mirrored;

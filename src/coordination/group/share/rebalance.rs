@@ -2,27 +2,18 @@
 
 use super::assignor::{self, SubscribedTopic};
 use super::group::Group;
-use crate::causes::Causes;
 use crate::effect::Effect;
 use crate::timers::Millis;
-use highwater_config::assignment_interval::Protocol;
+use crate::upkeep::Upkeep;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::RebalanceReason;
 use highwater_metadata::raft::types::digest;
 use std::collections::BTreeMap;
 
 impl Group {
-    /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
-    pub(super) fn take_due_causes(&mut self, now: Millis) -> Option<Causes> {
-        self.causes.take_if(|causes| {
-            let interval_ms = self.rules.assignment_intervals.in_force(Protocol::Share, &self.name, &self.image);
-            self.pace.admits(causes.is_urgent, self.members.len(), interval_ms, now)
-        })
-    }
-
     /// Begins the next epoch. Members whose partitions stay keep their epochs, so that the write leaves them out.
     pub(super) fn assign(&mut self) {
-        self.epoch = self.epoch.saturating_add(1);
+        self.core.epoch = self.core.epoch.saturating_add(1);
         let topics = self.subscribed_topics();
         self.assigned_topics = self.named(&topics);
         self.topics_hash = digest(&self.assigned_topics);
@@ -33,21 +24,21 @@ impl Group {
                 continue;
             }
             if member.confirmed_epoch == 0 {
-                member.confirmed_epoch = self.epoch;
+                member.confirmed_epoch = self.core.epoch;
             }
             let stored = &mut member.stored;
             (stored.previous_epoch, stored.member_epoch, stored.assigned) =
-                (member.confirmed_epoch, self.epoch, assigned);
-            member.unsaved = Some(self.draft.next());
-            self.draft.mark_changed(id);
+                (member.confirmed_epoch, self.core.epoch, assigned);
+            self.core.draft.mark_changed(id);
         }
+        self.count_assignments();
     }
 
     /// Gives new members the present epoch while their assignment is postponed.
     pub(super) fn admit_without_assignment(&mut self) {
         for member in self.members.values_mut().filter(|member| member.confirmed_epoch == 0) {
-            member.confirmed_epoch = self.epoch;
-            (member.stored.previous_epoch, member.stored.member_epoch) = (self.epoch, self.epoch);
+            member.confirmed_epoch = self.core.epoch;
+            (member.stored.previous_epoch, member.stored.member_epoch) = (self.core.epoch, self.core.epoch);
         }
     }
 
@@ -56,13 +47,13 @@ impl Group {
     fn subscribed_topics(&self) -> BTreeMap<TopicId, SubscribedTopic> {
         let mut topics = BTreeMap::<TopicId, SubscribedTopic>::new();
         for (index, member) in self.members.values().enumerate() {
-            for topic in member.stored.subscribed_topics.iter().filter_map(|name| self.image.topic_by_name(name)) {
+            for topic in member.stored.subscribed_topics.iter().filter_map(|name| self.core.image.topic_by_name(name)) {
                 let entry = topics.entry(topic.id).or_default();
                 entry.partitions = topic.partitions.len();
                 entry.subscribers.push(index);
             }
         }
-        if !self.may_grow {
+        if !self.core.may_grow {
             topics.retain(|id, topic| {
                 topic.partitions = topic.partitions.min(self.admitted_partitions(*id));
                 topic.partitions > 0
@@ -72,19 +63,20 @@ impl Group {
     }
 
     fn named(&self, topics: &BTreeMap<TopicId, SubscribedTopic>) -> BTreeMap<TopicId, (String, usize)> {
-        let name = |id: &TopicId| Some(self.image.topic(*id)?.name.clone());
+        let name = |id: &TopicId| Some(self.core.image.topic(*id)?.name.clone());
         topics.iter().filter_map(|(id, topic)| Some((*id, (name(id)?, topic.partitions)))).collect()
     }
 
     /// Assigns again if subscribed topics were created or deleted, or got more partitions.
     pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
         let (present, before) = (self.named(&self.subscribed_topics()), &self.assigned_topics);
-        if self.causes.is_none() && !self.members.is_empty() && digest(&present) != self.topics_hash {
+        if self.core.causes.is_none() && !self.members.is_empty() && digest(&present) != self.topics_hash {
             let changed = present.iter().chain(before).find(|(id, _)| present.get(*id) != before.get(*id));
             let name = changed.map(|(_, (name, _))| name.clone()).unwrap_or_default();
-            Causes::add(&mut self.causes, RebalanceReason::PartitionsChanged(name), None);
+            self.core.add_cause(RebalanceReason::PartitionsChanged(name));
         }
         self.assigned_topics = present;
-        self.finish_event(now)
+        self.process_changes(now);
+        self.core.take_effects()
     }
 }

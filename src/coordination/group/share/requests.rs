@@ -1,9 +1,9 @@
 //! The requests about a share group, and the responses to them.
 
-use crate::consumer::Phase;
 use crate::consumer::requests::{JOIN, LEAVE};
 use crate::error::GroupError;
 use crate::limits::{Limits, refuses};
+use crate::phase::Phase;
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::group_change::ShareMember;
 use highwater_metadata::share_state::patch::Patch;

@@ -1,76 +1,79 @@
-//! The work for share groups that no request of a member starts.
+//! A share group's part in the upkeep of groups.
 
-use super::members::check_share_group;
-use super::state_store::fresh_state_epoch;
-use super::states::StateChanges;
-use crate::coordinator::Coordinator;
-use crate::machine::Machine;
-use crate::offsets_partition::LedGroup;
-use crate::runtime::GroupRuntime;
-use highwater_ids::{Offset, TopicId, TopicPartition};
-use highwater_metadata::image::Image;
-use std::collections::BTreeSet;
+use super::group::Group;
+use super::group::member_bytes;
+use crate::consumer::requests::HeartbeatAnswer;
+use crate::effect::Effect;
+use crate::error::GroupError;
+use crate::group_core::GroupCore;
+use crate::timers::Millis;
+use crate::upkeep::{Deadlines, Upkeep};
+use highwater_config::assignment_interval::Protocol;
+use highwater_metadata::group_change::{GroupMember, RebalanceReason};
 
-impl Coordinator {
-    /// Returns the share partitions of this broker's groups that their leaders should load now, by group.
-    pub fn shares_to_load(&self) -> Vec<(String, Vec<TopicPartition>)> {
-        let image = self.runtime.image();
-        let of_group = |(partition, handle): LedGroup| {
-            let state = handle.lock();
-            check_share_group(&state).ok()?;
-            let states = &state.offsets.shares;
-            // A leader would ask in vain for states that this node has no memory for.
-            let fits = |topic: TopicId| {
-                let count = image.topic(topic).map_or(0, |topic| topic.partitions.len());
-                states.has_topic(topic)
-                    || self.runtime.admit_share_states(&partition, &handle.group, states, count).is_ok()
-            };
-            let assigned =
-                if let Machine::Share(group) = &state.machine { group.assigned(fits) } else { BTreeSet::new() };
-            let partitions = states.to_load(&assigned, &image);
-            (!partitions.is_empty()).then(|| (handle.group.clone(), partitions))
-        };
-        self.runtime.share_groups(&image).filter_map(of_group).collect()
+impl Upkeep for Group {
+    type Report = Option<i32>;
+
+    fn core(&self) -> &GroupCore<Self::Report> {
+        &self.core
     }
-}
 
-impl GroupRuntime {
-    /// Starts a new topic at offset 0 in the groups that subscribe to it already. All its records are newer than the
-    /// subscription, and `latest` would skip those that arrive before the first load. A restored topic also
-    /// starts in the groups that had read it, so that its jobs are counted while their workers are stopped.
-    pub(crate) fn begin_created_topic(&self, id: TopicId) {
-        let image = self.image();
-        let Some(topic) = image.topic(id) else { return };
-        for (ref partition, handle) in self.share_groups(&image) {
-            let mut state = handle.lock();
-            let is_subscribed = matches!(&state.machine, Machine::Share(group) if group.subscribes_to(&topic.name));
-            let is_reader =
-                is_subscribed || (image.history.was_read_by(id, &handle.group) && check_share_group(&state).is_ok());
-            if !is_reader || state.offsets.shares.has_topic(id) {
-                continue;
-            }
-            let (count, start) = (topic.partitions.len(), (Offset::ZERO, fresh_state_epoch(partition)));
-            let mut changes = StateChanges::new();
-            for number in (0..).take(count) {
-                state.offsets.shares.reset(TopicPartition::new(id, number), &image, start, &mut changes);
-            }
-            // One state is enough, because the other partitions then count as added later.
-            if self.admit_share_states(partition, &handle.group, &state.offsets.shares, count).is_err() {
-                changes.retain(|id, _| id.partition == 0);
-            }
-            if let Err(error) = self.append_admitted_states(partition, &handle.group, &mut state, changes) {
-                let (group, topic) = (&handle.group, &topic.name);
-                logging::warn!(group, topic, %error, "cannot store a start; share.auto.offset.reset applies");
-            }
+    fn core_mut(&mut self) -> &mut GroupCore<Self::Report> {
+        &mut self.core
+    }
+
+    fn deadlines(&self) -> impl Iterator<Item = (&String, Deadlines)> {
+        self.members.iter().map(|(id, member)| (id, Deadlines { session: member.deadline, rebalance: None }))
+    }
+
+    fn restart_deadlines(&mut self, id: &str, now: Millis) {
+        let deadline = now + self.session_and_heartbeat_ms().0;
+        let Some(member) = self.members.get_mut(id) else { return };
+        member.deadline = deadline;
+        self.core.note_deadline(deadline);
+    }
+
+    fn remove_member(&mut self, id: &str, reason: RebalanceReason, _now: Millis) {
+        let Some((id, member)) = self.members.remove_entry(id) else { return };
+        self.bytes -= member_bytes(&id, &member.stored);
+        self.core.refuse_parked(&id, &GroupError::UnknownMember);
+        self.core.mark_changed(&id);
+        self.core.add_cause(reason);
+    }
+
+    /// The heartbeat stays parked while its member has uncommitted changes.
+    fn respond(&mut self, id: &str, now: Millis) {
+        let Some(member) = self.members.get(id).filter(|_| !self.core.draft.is_changed(id)) else { return };
+        let Some(parked) = self.core.parked.remove(id) else { return };
+        let (epoch, (_, interval_ms)) = (member.stored.member_epoch, self.session_and_heartbeat_ms());
+        let assignment = (parked.report != Some(epoch)).then(|| member.stored.assigned.clone());
+        let response = HeartbeatAnswer { member: id.to_string(), epoch, interval_ms, assignment };
+        self.core.effects.push(Effect::HeartbeatAnswered(parked.request.ticket(), Ok(response)));
+        self.restart_deadlines(id, now);
+    }
+
+    fn process_changes(&mut self, now: Millis) {
+        if self.core.end_error.is_some() || self.core.writing.is_some() || self.core.retry_at.is_some() {
+            return;
         }
+        if let Some(causes) = self.core.take_due_causes(Protocol::Share, self.members.len(), || false, now) {
+            self.assign();
+            self.core.rebalance = Some(causes.rebalance(self.core.epoch, self.members.len()));
+        } else if self.core.is_dirty {
+            self.admit_without_assignment();
+        } else {
+            return;
+        }
+        self.core.write(self.header(), |id| Some(GroupMember::Share(self.members.get(id)?.stored.clone())));
     }
 
-    /// Returns the share groups that this broker coordinates, and that the image has.
-    fn share_groups(&self, image: &Image) -> impl Iterator<Item = LedGroup> {
-        let all = self
-            .partitions()
-            .into_iter()
-            .flat_map(|partition| partition.share_groups().into_iter().map(move |handle| (partition.clone(), handle)));
-        all.filter(|(_, handle)| image.groups.groups.contains_key(&handle.group))
+    fn end(&mut self, why: GroupError) -> Vec<Effect> {
+        self.core.is_dirty |= self.core.writing.is_some();
+        self.core.end(why)
+    }
+
+    /// An empty share group is never reported, because it keeps its states until it is deleted.
+    fn revive_empty(&mut self, now: Millis) {
+        (self.core.end_error, self.core.retry_at) = (None, Some(now));
     }
 }

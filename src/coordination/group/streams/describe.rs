@@ -2,47 +2,11 @@
 
 use super::group::Group;
 use super::plan::Plan;
+use crate::phase::Phase;
 use highwater_metadata::streams_group::{StreamsMember, Topology};
 use highwater_telemetry::limits;
 use highwater_wire::streams::topology_description::TopologyDescription;
 use std::sync::Arc;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
-    Empty,
-    /// Topics of the topology are missing or have the wrong number of partitions.
-    NotReady,
-    Assigning,
-    Reconciling,
-    Stable,
-    Dead,
-}
-
-impl Phase {
-    /// Returns Kafka's name of the state.
-    pub fn name(self) -> &'static str {
-        match self {
-            Phase::Empty => "Empty",
-            Phase::NotReady => "NotReady",
-            Phase::Assigning => "Assigning",
-            Phase::Reconciling => "Reconciling",
-            Phase::Stable => "Stable",
-            Phase::Dead => "Dead",
-        }
-    }
-
-    /// Returns the state as a label of a metric.
-    pub(crate) fn label(self) -> &'static str {
-        match self {
-            Phase::Empty => "empty",
-            Phase::NotReady => "not_ready",
-            Phase::Assigning => "assigning",
-            Phase::Reconciling => "reconciling",
-            Phase::Stable => "stable",
-            Phase::Dead => "dead",
-        }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
@@ -56,15 +20,15 @@ pub struct Description {
 
 impl Group {
     pub(crate) fn phase(&self) -> Phase {
-        if self.end_error.is_some() {
+        if self.core.end_error.is_some() {
             Phase::Dead
         } else if self.members.is_empty() {
             Phase::Empty
         } else if self.plan.obstacle.is_some() {
             Phase::NotReady
-        } else if self.causes.is_some() {
+        } else if self.core.causes.is_some() {
             Phase::Assigning
-        } else if self.members.values().all(|member| member.is_reconciled(self.epoch)) {
+        } else if self.members.values().all(|member| member.is_reconciled(self.core.epoch)) {
             Phase::Stable
         } else {
             Phase::Reconciling
@@ -74,7 +38,7 @@ impl Group {
     pub(crate) fn describe(&self) -> Description {
         Description {
             phase: self.phase(),
-            epoch: self.epoch,
+            epoch: self.core.epoch,
             topology: self.topology.clone(),
             topology_description: self.description.clone(),
             plan: self.plan.clone(),
@@ -85,8 +49,8 @@ impl Group {
     /// Reports how near the group is to its limits, for metrics. Visits every member.
     pub(crate) fn note_usage(&self) {
         let described: usize = self.members.iter().map(|(id, member)| member.description_bytes(id)).sum();
-        limits::STREAMS_GROUP_SIZE.note_usage(self.members.len(), self.rules.streams.group_size_max);
-        limits::GROUP_BYTES.note_usage(self.topology_bytes + described, self.rules.limits.group_bytes);
-        limits::GROUP_MEMBER_BYTES.note_usage(self.topology_bytes, self.rules.limits.member_bytes);
+        limits::STREAMS_GROUP_SIZE.note_usage(self.members.len(), self.core.rules.streams.group_size_max);
+        limits::GROUP_BYTES.note_usage(self.topology_bytes + described, self.core.rules.limits.group_bytes);
+        limits::GROUP_MEMBER_BYTES.note_usage(self.topology_bytes, self.core.rules.limits.member_bytes);
     }
 }

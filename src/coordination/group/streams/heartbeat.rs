@@ -1,14 +1,16 @@
 //! Handles StreamsGroupHeartbeat: admits members with their topology, and lets them leave. A refused heartbeat changes
 //! nothing.
 
-use super::group::{Group, Leaver};
-use super::member::ParkedHeartbeat;
-use super::requests::{Heartbeat, NamedTasks};
+use super::group::Group;
+use super::member::Report;
+use super::requests::{Heartbeat, HeartbeatResponse, NamedTasks};
 use crate::consumer::requests::{JOIN, LEAVE, LEAVE_STATIC};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, Request, Ticket};
 use crate::error::GroupError;
+use crate::group_core::Parked;
 use crate::limits::refuses;
 use crate::timers::{Millis, to_millis};
+use crate::upkeep::Upkeep;
 use highwater_metadata::group_change::RebalanceReason;
 use highwater_metadata::streams_group::{INSTANCE_TAG, StreamsMember, Task, Tasks, Topology};
 use highwater_telemetry::limits;
@@ -22,7 +24,7 @@ impl Group {
         beat: Heartbeat,
         now: Millis,
     ) -> Result<Vec<Effect>, GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         let replaced = self.check_instance(&beat)?;
         if beat.epoch != JOIN && !self.members.contains_key(&beat.member) {
             return Err(GroupError::UnknownMember);
@@ -35,12 +37,13 @@ impl Group {
             } else {
                 self.remove_member(&beat.member, RebalanceReason::MemberLeft(beat.member.clone()), now);
             }
-            self.leavers.push(Leaver { ticket, member: beat.member, epoch: beat.epoch, is_written: false });
+            let left = HeartbeatResponse { member: beat.member, epoch: beat.epoch, ..HeartbeatResponse::default() };
+            self.core.add_leaver(Request::StreamsHeartbeat(ticket), Effect::StreamsAnswered(ticket, Ok(left)));
         } else {
             self.take_heartbeat(ticket, beat, replaced.as_deref(), now)?;
         }
         self.process_changes(now);
-        Ok(self.take_effects())
+        Ok(self.core.take_effects())
     }
 
     fn take_heartbeat(
@@ -70,13 +73,11 @@ impl Group {
         // A member that may have missed a response is told its tasks again.
         let has_other = owned.as_ref().is_some_and(|owned| *owned != member.stored.assigned);
         member.needs_assignment |= has_other || beat.epoch == JOIN || beat.epoch != member.stored.member_epoch;
-        let has_no_news = member.unsaved.is_none() && member.is_reconciled(self.epoch);
-        let parked = ParkedHeartbeat { ticket, owned, endpoints_epoch: beat.endpoints_epoch, is_written: false };
-        // The client gave up its older heartbeat when it sent this one.
-        if let Some(older) = self.parked.insert(beat.member.clone(), parked) {
-            self.refuse(older.ticket, GroupError::NotAvailable);
-        }
-        if has_no_news && self.writing.is_some() {
+        let has_no_news = !self.core.draft.is_changed(&beat.member) && member.is_reconciled(self.core.epoch);
+        let report = Report { owned, endpoints_epoch: beat.endpoints_epoch };
+        self.core
+            .park(&beat.member, Parked { request: Request::StreamsHeartbeat(ticket), report, awaits_write: false });
+        if has_no_news && self.core.writing.is_some() {
             self.respond(&beat.member, now);
         }
         Ok(())
@@ -130,13 +131,13 @@ impl Group {
             return Ok(());
         }
         let others = || self.members.iter().filter(|(id, _)| **id != place);
-        let (count, max) = (others().count() + 1, self.rules.streams.group_size_max);
+        let (count, max) = (others().count() + 1, self.core.rules.streams.group_size_max);
         let topology_bytes = if self.members.is_empty() { beat.topology_bytes() } else { self.topology_bytes };
         let described: usize = others().map(|(id, member)| member.description_bytes(id)).sum();
-        let (bytes, bytes_max) = (topology_bytes + described + beat.member_bytes(), self.rules.limits.group_bytes);
+        let (bytes, bytes_max) = (topology_bytes + described + beat.member_bytes(), self.core.rules.limits.group_bytes);
         let is_new = !self.members.contains_key(place);
-        let is_full = (is_new && refuses(&limits::STREAMS_GROUP_SIZE, &self.name, "another member", count, max))
-            || refuses(&limits::GROUP_BYTES, &self.name, "another member", bytes, bytes_max);
+        let is_full = (is_new && refuses(&limits::STREAMS_GROUP_SIZE, &self.core.name, "another member", count, max))
+            || refuses(&limits::GROUP_BYTES, &self.core.name, "another member", bytes, bytes_max);
         if is_full { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
@@ -158,8 +159,8 @@ impl Group {
     fn begin_initial_delay(&mut self, now: Millis) {
         let delay = to_millis(self.settings().initial_delay_ms);
         if delay > 0 {
-            self.delay_until = Some(now + delay);
-            self.epoch = self.epoch.saturating_add(1);
+            self.core.delay_until = Some(now + delay);
+            self.core.epoch = self.core.epoch.saturating_add(1);
             self.targets_hash = 0;
         }
     }
@@ -187,7 +188,7 @@ impl Group {
         stored.rebalance_timeout_ms = beat.rebalance_timeout_ms.unwrap_or(stored.rebalance_timeout_ms);
         let is_changed = known != Some(&stored);
         if known.is_none_or(|known| known.process_id != stored.process_id) {
-            self.add_rebalance_cause(RebalanceReason::MemberJoined(beat.member.clone()));
+            self.core.add_cause(RebalanceReason::MemberJoined(beat.member.clone()));
         }
         if is_changed {
             self.store(&beat.member, stored);
@@ -200,12 +201,12 @@ impl Group {
     fn note_shutdown_request(&mut self, beat: &Heartbeat) {
         if beat.requests_shutdown && self.shutdown_by.is_none() {
             logging::warn!(
-                group = self.name,
+                group = self.core.name,
                 member = beat.member,
                 "a member asks all instances of its application to stop"
             );
             self.shutdown_by = Some(beat.member.clone());
-            self.is_dirty = true;
+            self.core.is_dirty = true;
         }
     }
 }

@@ -1,7 +1,6 @@
 //! One member: the state that is stored in Raft, and the state that only this coordinator knows.
 
-use crate::effect::{Attempt, Ticket};
-use crate::timers::{Millis, to_millis};
+use crate::timers::Millis;
 use highwater_metadata::streams_group::{StreamsMember, Tasks};
 
 /// The approximate memory of one task in one of a member's lists.
@@ -12,8 +11,6 @@ pub(super) struct Member {
     pub stored: StreamsMember,
     /// The member's share in the group's byte count.
     pub counted_bytes: usize,
-    /// The first write that holds the member's latest change; `None` if the image holds the member as it is.
-    pub unsaved: Option<Attempt>,
     /// The next response must name the member's tasks.
     pub needs_assignment: bool,
     /// The member has sent this coordinator its description of the topology.
@@ -24,30 +21,18 @@ pub(super) struct Member {
     pub revocation_deadline: Option<Millis>,
 }
 
-/// A heartbeat that waits until its member's state is committed.
+/// The fields of a parked heartbeat that its response depends on.
 #[derive(Clone, Debug)]
-pub(super) struct ParkedHeartbeat {
-    pub ticket: Ticket,
+pub(crate) struct Report {
     /// The tasks that the member says it runs.
     pub owned: Option<Tasks>,
     pub endpoints_epoch: i32,
-    /// The write that is under way holds the member's state.
-    pub is_written: bool,
 }
 
 impl Member {
     pub(crate) fn is_reconciled(&self, epoch: i32) -> bool {
         let stored = &self.stored;
         stored.member_epoch == epoch && stored.revoking.is_empty() && stored.assigned == stored.target
-    }
-
-    pub(crate) fn earliest_deadline(&self) -> Millis {
-        self.revocation_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
-    }
-
-    pub(crate) fn restart_revocation_deadline(&mut self, now: Millis) {
-        let is_revoking = !self.stored.revoking.is_empty();
-        self.revocation_deadline = is_revoking.then(|| now + to_millis(self.stored.rebalance_timeout_ms));
     }
 
     /// Estimates the bytes of the member's ids and tags.

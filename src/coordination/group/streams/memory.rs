@@ -10,9 +10,8 @@ const HEAP_PER_COUNTED_BYTE: usize = 5;
 impl Group {
     /// Returns the dormant form of an empty group; `None` while it has work left.
     pub(crate) fn to_dormant(&self) -> Option<DormantGroup> {
-        let is_saved = self.is_stored && !self.is_dirty && self.writing.is_none() && self.draft.is_unchanged();
-        (is_saved && self.causes.is_none() && self.leavers.is_empty()).then(|| DormantGroup {
-            topology: self.topology_blobs.iter().map(|blob| self.draft.bytes(*blob)).collect(),
+        self.core.is_idle().then(|| DormantGroup {
+            topology: self.topology_blobs.iter().map(|blob| self.core.draft.bytes(*blob)).collect(),
             description: self.description.clone().map(|description| (description, self.description_bytes)),
             ..DormantGroup::new(self.header(), true)
         })
@@ -30,13 +29,13 @@ impl Group {
         // A member takes the tasks of its target only with a later heartbeat, which cannot be refused.
         let tasks: usize = self.target_counts.values().map(|count| count.unsigned_abs() as usize).sum();
         let counted = HEAP_PER_COUNTED_BYTE * (self.topology_bytes + self.member_bytes.max(2 * tasks * TASK_BYTES));
-        size_of::<[Member; 11]>() + counted + self.description_bytes + self.draft.heap_bytes()
+        size_of::<[Member; 11]>() + counted + self.description_bytes + self.core.draft.heap_bytes()
     }
 
     /// Returns the number of tasks of each subtopology, as far as the node has memory for them.
     pub(super) fn admitted_task_counts(&self) -> Vec<i32> {
         let counts = self.topology.indexed().zip(&self.plan.task_counts).map(|((subtopology, _), planned)| {
-            if self.may_grow { planned } else { planned.min(self.target_counts.get(&subtopology).unwrap_or(&0)) }
+            if self.core.may_grow { planned } else { planned.min(self.target_counts.get(&subtopology).unwrap_or(&0)) }
         });
         counts.copied().collect()
     }

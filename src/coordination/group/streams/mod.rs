@@ -10,11 +10,10 @@
 //! former owner has released it. A heartbeat whose response reveals a new epoch or assignment is parked until Raft has
 //! committed that state.
 //!
-//! A heartbeat passes `streams_members` → `machine` → `heartbeat` → `rebalance` → `commit` → Raft → `commit` → `response`.
+//! A heartbeat passes `streams_members` → `machine` → `heartbeat` → `upkeep` → `rebalance` → Raft → `upkeep`.
 //! The Kafka handler creates the missing internal topics that the response names.
 
 mod assignor;
-mod commit;
 mod describe;
 mod endpoints;
 #[cfg(test)]
@@ -29,7 +28,6 @@ pub mod plan;
 mod rebalance;
 mod reconcile;
 pub mod requests;
-mod response;
 mod restore;
 mod standbys;
 mod static_members;
@@ -37,5 +35,5 @@ pub(crate) mod topology;
 mod topology_description;
 mod upkeep;
 
-pub use describe::{Description, Phase};
+pub use describe::Description;
 pub(crate) use group::Group;

@@ -17,7 +17,7 @@ impl Group {
         knows_epochs: bool,
         mut partitions: impl Iterator<Item = (&'a str, i32)>,
     ) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         // The caller is an operator.
         if epoch < 0 && self.members.is_empty() {
             return Ok(());
@@ -41,7 +41,7 @@ impl Group {
     /// Checks whether a producer may commit these offsets in its transaction.
     pub(crate) fn check_transactional_commit(&self, commit: &OffsetCommit) -> Result<(), GroupError> {
         if !commit.names_member() {
-            return self.check_alive();
+            return self.core.check_alive();
         }
         let partitions = commit.offsets.iter().map(|write| (&*write.topic, write.partition));
         match self.check_offset_commit(&commit.member, commit.generation, true, partitions) {
@@ -53,13 +53,14 @@ impl Group {
 
     /// Checks whether the caller may fetch offsets now. A caller that names no member always may.
     pub(crate) fn check_offset_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         if member.is_none() && epoch < 0 {
             return Ok(());
         }
-        let member = self.members.get(member.unwrap_or_default()).ok_or(GroupError::UnknownMember)?;
+        let id = member.unwrap_or_default();
+        let member = self.members.get(id).ok_or(GroupError::UnknownMember)?;
         // The member cannot know its new epoch while that is being committed.
-        let is_on_its_way = member.unsaved.is_some() && epoch > 0 && epoch == member.stored.previous_epoch;
+        let is_on_its_way = self.core.draft.is_changed(id) && epoch > 0 && epoch == member.stored.previous_epoch;
         if epoch == member.stored.member_epoch || is_on_its_way { Ok(()) } else { Err(GroupError::StaleMemberEpoch) }
     }
 

@@ -2,42 +2,31 @@
 
 use super::assignor::{self, Candidate};
 use super::group::Group;
+use super::plan::Plan;
 use super::reconcile;
-use crate::causes::Causes;
+use crate::effect::Effect;
 use crate::timers::Millis;
-use highwater_config::assignment_interval::Protocol;
+use crate::upkeep::Upkeep;
 use highwater_metadata::group_change::RebalanceReason;
 use highwater_metadata::raft::types::digest;
 use highwater_metadata::streams_group::{STREAMS_ASSIGNOR, StreamsMember, Task};
 
 impl Group {
-    /// Completes an event: begins a new epoch if there is a reason for one, moves waiting members towards their
-    /// targets, and then writes the changes or responds. While a write is under way, this does nothing. It is called
-    /// again once the write is committed.
-    pub(super) fn process_changes(&mut self, now: Millis) {
-        self.delay_until = self.delay_until.filter(|until| *until > now);
-        if self.end_error.is_some() || self.writing.is_some() {
-            return;
+    /// Plans again after topics were created, deleted or given more partitions, and rebalances if the tasks changed.
+    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
+        if self.core.end_error.is_some() {
+            return Vec::new();
         }
-        if self.delay_until.is_none()
-            && let Some(causes) = self.take_due_causes(now)
-        {
-            self.begin_epoch(&causes);
+        let plan = Plan::of(&self.topology, &self.core.image);
+        // With the same plan, the node may now have memory for tasks that it withheld.
+        let topic = plan.difference(&self.plan).or(plan.partitions.keys().next()).cloned().unwrap_or_default();
+        if plan != self.plan {
+            (self.plan, self.endpoints) = (plan, None);
         }
-        let waiting: Vec<String> = self.parked.keys().cloned().collect();
-        for id in &waiting {
-            self.reconcile(id, now);
-        }
-        if self.is_dirty {
-            self.write();
-        }
-        for id in &waiting {
-            let is_unsaved = self.members.get(id).is_some_and(|member| member.unsaved.is_some());
-            match self.parked.get_mut(id) {
-                Some(parked) if is_unsaved => parked.is_written = true,
-                _ => self.respond(id, now),
-            }
-        }
+        self.rebalance_if_outdated(RebalanceReason::PartitionsChanged(topic));
+        // Continue even if no topic changed, because a restored group may already need a new epoch.
+        self.process_changes(now);
+        self.core.take_effects()
     }
 
     /// Asks for a new epoch if the group's number of standbys has changed.
@@ -50,8 +39,8 @@ impl Group {
 
     /// Asks for a new epoch if the targets were computed for other tasks or standbys.
     pub(super) fn rebalance_if_outdated(&mut self, reason: RebalanceReason) {
-        if !self.members.is_empty() && self.causes.is_none() && self.targets_hash != self.inputs_hash() {
-            self.add_rebalance_cause(reason);
+        if !self.members.is_empty() && self.core.causes.is_none() && self.targets_hash != self.inputs_hash() {
+            self.core.add_cause(reason);
         }
     }
 
@@ -60,26 +49,8 @@ impl Group {
         digest(&(self.admitted_task_counts(), self.standby_replicas)).max(1)
     }
 
-    /// Takes the reasons for a new epoch, unless the assignment interval postpones it.
-    fn take_due_causes(&mut self, now: Millis) -> Option<Causes> {
-        self.causes.take_if(|causes| {
-            let interval_ms = self.rules.assignment_intervals.in_force(Protocol::Streams, &self.name, &self.image);
-            self.pace.admits(causes.is_urgent, self.members.len(), interval_ms, now)
-        })
-    }
-
-    fn begin_epoch(&mut self, causes: &Causes) {
-        self.epoch = self.epoch.saturating_add(1);
-        self.retarget();
-        self.targets_hash = self.inputs_hash();
-        self.is_dirty = true;
-        let unwritten = self.rebalance.take().map_or(0, |rebalance| rebalance.others.saturating_add(1));
-        let mut rebalance = causes.rebalance(self.epoch, self.members.len());
-        rebalance.others = rebalance.others.saturating_add(unwritten);
-        self.rebalance = Some(rebalance);
-    }
-
-    fn retarget(&mut self) {
+    /// Computes every member's target for a new epoch.
+    pub(super) fn retarget(&mut self) {
         let (mut tasks, mut stateful) = (Vec::new(), Vec::new());
         for ((subtopology, shape), count) in self.topology.indexed().zip(self.admitted_task_counts()) {
             let own = (0..count).map(|partition| Task { subtopology, partition });
@@ -101,14 +72,17 @@ impl Group {
             self.store(&id, stored);
         }
         self.count_targets();
+        self.targets_hash = self.inputs_hash();
     }
 
     /// Moves a member one step towards its target, if there is a step to take.
-    fn reconcile(&mut self, id: &str, now: Millis) {
-        let Some(member) = self.members.get_mut(id).filter(|member| !member.is_reconciled(self.epoch)) else { return };
-        let owned = self.parked.get(id).and_then(|parked| parked.owned.as_ref());
+    pub(super) fn reconcile(&mut self, id: &str, now: Millis) {
+        let Some(member) = self.members.get_mut(id).filter(|member| !member.is_reconciled(self.core.epoch)) else {
+            return;
+        };
+        let owned = self.core.parked.get(id).and_then(|parked| parked.report.owned.as_ref());
         let is_free = |task: &Task, as_active| self.holders.is_free(task, as_active, id, &member.stored.process_id);
-        let Some(next) = reconcile::next(&member.stored, self.epoch, owned, is_free) else { return };
+        let Some(next) = reconcile::next(&member.stored, self.core.epoch, owned, is_free) else { return };
         member.needs_assignment |= next.assigned != member.stored.assigned;
         self.store(id, next);
         self.restart_deadlines(id, now);

@@ -6,8 +6,10 @@ use crate::classic::Handover;
 use crate::draft::Draft;
 use crate::effect::Effect;
 use crate::error::GroupError;
+use crate::group_core::GroupCore;
 use crate::settings::Rules;
 use crate::timers::Millis;
+use crate::upkeep::Upkeep;
 use highwater_metadata::group_change::{GroupHeader, GroupMember, RebalanceReason};
 use highwater_metadata::image::{Image, groups};
 use highwater_metadata::streams_group::StreamsMember;
@@ -18,8 +20,8 @@ impl Group {
     /// caller calls [`Group::topics_changed`] next, which begins a new epoch if one is needed.
     pub(crate) fn restore(name: &str, rules: Rules, stored: &groups::Group, image: &Arc<Image>, now: Millis) -> Group {
         let mut group = Group::new(name, rules, stored.header.epoch(), image, now);
-        group.is_stored = true;
-        group.draft = Draft::restore(stored);
+        group.core.is_stored = true;
+        group.core.draft = Draft::restore(stored);
         let GroupHeader::Streams { topology: blobs, targets_hash, shutdown_by, is_whole, .. } = &stored.header else {
             return group;
         };
@@ -34,14 +36,14 @@ impl Group {
                 _ => rewritten.push(id.clone()),
             }
         }
-        group.draft.forget_changes();
-        group.is_dirty = false;
+        group.core.draft.forget_changes();
+        group.core.is_dirty = false;
         for id in &rewritten {
             group.mark_changed(id);
         }
         if let Some(topology) = topology {
-            group.topology_blobs = blobs.iter().copied().filter(|blob| group.draft.adopt(*blob)).collect();
-            group.topology_bytes = blobs.iter().map(|blob| group.draft.bytes(*blob).len()).sum();
+            group.topology_blobs = blobs.iter().copied().filter(|blob| group.core.draft.adopt(*blob)).collect();
+            group.topology_bytes = blobs.iter().map(|blob| group.core.draft.bytes(*blob).len()).sum();
             group.plan = Plan::of(&topology, image);
             group.topology = Arc::new(topology);
         }
@@ -51,7 +53,7 @@ impl Group {
         group.count_targets();
         group.restart_sessions(now);
         if !is_whole {
-            group.add_rebalance_cause(RebalanceReason::CoordinatorMoved);
+            group.core.add_cause(RebalanceReason::CoordinatorMoved);
         }
         group.rebalance_if_outdated(RebalanceReason::CoordinatorMoved);
         group
@@ -70,23 +72,22 @@ impl Group {
         kept.active_since.retain(|task, _| kept.assigned.active.contains(task) || kept.revoking.active.contains(task));
         let is_changed = kept != *stored;
         self.store(id, kept);
-        let member = self.members.get_mut(id)?;
-        member.unsaved = member.unsaved.filter(|_| is_changed);
-        member.needs_assignment = true;
+        self.members.get_mut(id)?.needs_assignment = true;
         is_changed.then(|| id.to_string())
     }
 
     /// Continues an empty group of another type.
     pub(crate) fn take_over(name: &str, rules: Rules, handover: Handover, image: &Arc<Image>, now: Millis) -> Group {
-        let group = Group::new(name, rules, handover.highest_issued_epoch.max(handover.epoch), image, now);
-        Group { draft: handover.draft, is_stored: handover.is_stored, ..group }
+        let mut group = Group::new(name, rules, handover.highest_issued_epoch.max(handover.epoch), image, now);
+        (group.core.draft, group.core.is_stored) = (handover.draft, handover.is_stored);
+        group
     }
 
     /// Returns the error for a heartbeat of the consumer protocol. A late member of an empty group is told to join.
     pub(crate) fn refusal_of_others(&self) -> GroupError {
         let refusal =
             if self.members.is_empty() { GroupError::UnknownMember } else { GroupError::OtherType("streams") };
-        self.end_error.clone().unwrap_or(refusal)
+        self.core.end_error.clone().unwrap_or(refusal)
     }
 
     pub(crate) fn refusal_of_classic_join(&self) -> GroupError {
@@ -99,10 +100,11 @@ impl Group {
     /// Hands an empty group over to another type. The next write of that group holds the departures that still wait.
     pub(crate) fn hand_over(mut self) -> (Handover, Vec<Effect>) {
         for blob in std::mem::take(&mut self.topology_blobs) {
-            self.draft.release(blob);
+            self.core.draft.release(blob);
         }
-        let Group { epoch, draft, is_stored, leavers, .. } = self;
+        let effects = self.core.dismiss_leavers();
+        let GroupCore { epoch, draft, is_stored, .. } = self.core;
         let handover = Handover { epoch, highest_issued_epoch: epoch, members: Vec::new(), draft, is_stored };
-        (handover, leavers.into_iter().map(|leaver| leaver.response(Ok(()))).collect())
+        (handover, effects)
     }
 }

@@ -20,7 +20,7 @@ impl Group {
         description: TopologyDescription,
         check_memory: impl FnOnce(usize) -> Result<(), GroupError>,
     ) -> Result<(), GroupError> {
-        self.check_alive()?;
+        self.core.check_alive()?;
         // After a refusal the member would only send the same description again.
         self.members.get_mut(member).ok_or(GroupError::UnknownMember)?.has_pushed_description = true;
         let refuse = |why: &'static str| Err(GroupError::InvalidRequest(why));
@@ -40,8 +40,8 @@ impl Group {
         }
         let text_bytes: usize = description.texts().map(|text| text.len() + size_of::<String>()).sum();
         let bytes = text_bytes + description.nodes().count() * size_of::<Node>();
-        let max = self.rules.limits.member_bytes;
-        if refuses(&limits::GROUP_MEMBER_BYTES, &self.name, "a topology description", bytes, max) {
+        let max = self.core.rules.limits.member_bytes;
+        if refuses(&limits::GROUP_MEMBER_BYTES, &self.core.name, "a topology description", bytes, max) {
             return refuse("the description is larger than the broker's highwater.group.member.max.bytes");
         }
         check_memory(bytes.saturating_sub(self.description_bytes))?;

@@ -1,123 +1,93 @@
-//! Handles events that are not requests: deadlines, changed topics, and the end of the group on this coordinator.
+//! A streams group's part in the upkeep of groups.
 
 use super::group::Group;
-use super::plan::Plan;
+use super::member::{Member, Report};
+use super::requests::{HeartbeatResponse, NamedTasks};
 use crate::effect::Effect;
-use crate::error::GroupError;
+use crate::group_core::GroupCore;
+use crate::settings::STREAMS_WAITING_INTERVAL_MS;
 use crate::timers::{Millis, to_millis};
-use highwater_metadata::group_change::RebalanceReason;
+use crate::upkeep::{Deadlines, Upkeep};
+use highwater_config::assignment_interval::Protocol;
+use highwater_metadata::group_change::{GroupMember, RebalanceReason};
 
-impl Group {
-    pub(super) fn refresh_session(&mut self, id: &str, now: Millis) {
-        let deadline = now + to_millis(self.settings().session_timeout_ms);
-        let Some(member) = self.members.get_mut(id) else { return };
-        member.session_deadline = deadline;
-        let earliest = member.earliest_deadline();
-        self.note_deadline(earliest);
+impl Upkeep for Group {
+    type Report = Report;
+    const REFUSES_LATER_LEAVERS: bool = false;
+
+    fn core(&self) -> &GroupCore<Self::Report> {
+        &self.core
     }
 
-    fn note_deadline(&mut self, deadline: Millis) {
-        self.earliest_deadline = Some(self.earliest_deadline.map_or(deadline, |earliest| earliest.min(deadline)));
+    fn core_mut(&mut self) -> &mut GroupCore<Self::Report> {
+        &mut self.core
     }
 
-    /// Gives a member its whole session again, and its whole time to revoke tasks.
-    pub(super) fn restart_deadlines(&mut self, id: &str, now: Millis) {
-        if let Some(member) = self.members.get_mut(id) {
-            member.restart_revocation_deadline(now);
+    fn deadlines(&self) -> impl Iterator<Item = (&String, Deadlines)> {
+        self.members.iter().map(|(id, member)| {
+            // A member with a parked heartbeat waits for the coordinator.
+            let rebalance = member.revocation_deadline.filter(|_| !self.core.parked.contains_key(id));
+            (id, Deadlines { session: member.session_deadline, rebalance })
+        })
+    }
+
+    fn restart_deadlines(&mut self, id: &str, now: Millis) {
+        if let Some(Member { stored, revocation_deadline, .. }) = self.members.get_mut(id) {
+            *revocation_deadline = (!stored.revoking.is_empty()).then(|| now + to_millis(stored.rebalance_timeout_ms));
         }
         self.refresh_session(id, now);
     }
 
-    /// Restarts every session. The coordinator itself was asleep or is new, so it cannot tell whether its members were
-    /// silent.
-    pub(crate) fn restart_sessions(&mut self, now: Millis) {
-        for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            self.restart_deadlines(&id, now);
+    fn remove_member(&mut self, id: &str, reason: RebalanceReason, now: Millis) {
+        if self.take_member(id).is_none() {
+            return;
         }
+        if self.members.is_empty() {
+            (self.shutdown_by, self.core.delay_until) = (None, None);
+            self.core.note_empty(now);
+        }
+        self.core.add_cause(reason);
     }
 
-    /// Handles the deadlines that have passed: removes members whose time is over, ends the initial delay, repeats a
-    /// failed write, and reports a group that has been empty for long.
-    pub(crate) fn tick(&mut self, now: Millis) -> Vec<Effect> {
-        if self.end_error.is_some() {
-            return Vec::new();
-        }
-        if self.earliest_deadline.is_some_and(|deadline| deadline <= now) {
-            self.expire(now);
-        }
-        self.retry_at = self.retry_at.filter(|at| *at > now);
-        self.delay_until = self.delay_until.filter(|until| *until > now);
-        self.pace.tick(now);
-        if self.retry_at.is_none() {
-            self.process_changes(now);
-        }
-        if self.empty_check.is_some_and(|at| at <= now) {
-            self.empty_check = Some(now + self.rules.empty_check_ms);
-            self.effects.push(Effect::LongEmpty);
-        }
-        self.take_effects()
+    fn respond(&mut self, id: &str, now: Millis) {
+        let Some(parked) = self.core.parked.remove(id) else { return };
+        self.refresh_session(id, now);
+        let (endpoints_epoch, endpoints) = self.endpoints();
+        let interval_ms = self.settings().heartbeat_interval_ms;
+        let Some(member) = self.members.get_mut(id) else { return };
+        // A member that waits for tasks asks more often, so that the rebalance is short. That does not hold while a
+        // source topic is missing, because the client gives up after two intervals.
+        let waits =
+            self.plan.obstacle.is_none() && (self.core.causes.is_some() || !member.is_reconciled(self.core.epoch));
+        let needs_assignment = std::mem::take(&mut member.needs_assignment);
+        let response = HeartbeatResponse {
+            member: id.to_string(),
+            epoch: member.stored.member_epoch,
+            interval_ms: if waits { interval_ms.min(STREAMS_WAITING_INTERVAL_MS) } else { interval_ms },
+            assignment: needs_assignment.then(|| NamedTasks::of(&member.stored.assigned, &self.topology)),
+            wants_description: !member.has_pushed_description,
+            obstacle: self.plan.obstacle.clone(),
+            is_delayed: self.core.delay_until.is_some(),
+            shutdown_by: self.shutdown_by.clone(),
+            endpoints_epoch,
+            endpoints: (endpoints_epoch != parked.report.endpoints_epoch).then_some(endpoints),
+        };
+        self.core.effects.push(Effect::StreamsAnswered(parked.request.ticket(), Ok(response)));
     }
 
-    /// Removes the members that missed a deadline. A member with a parked heartbeat waits for the coordinator, so its
-    /// deadlines count only after the response.
-    fn expire(&mut self, now: Millis) {
-        let (mut gone, mut earliest) = (Vec::new(), None);
-        for (id, member) in self.members.iter().filter(|(id, _)| !self.parked.contains_key(*id)) {
-            let deadline = member.earliest_deadline();
-            if member.session_deadline <= now {
-                gone.push((id.clone(), RebalanceReason::MemberTimedOut(id.clone())));
-            } else if deadline <= now {
-                gone.push((id.clone(), RebalanceReason::MemberTooSlow(id.clone())));
-            } else {
-                earliest = Some(deadline.min(earliest.unwrap_or(deadline)));
-            }
+    fn process_changes(&mut self, now: Millis) {
+        self.core.delay_until.take_if(|until| *until <= now);
+        if self.core.end_error.is_some() || self.core.writing.is_some() {
+            return;
         }
-        self.earliest_deadline = earliest;
-        for (id, reason) in gone {
-            self.remove_member(&id, reason, now);
+        if let Some(causes) = self.core.take_due_causes(Protocol::Streams, self.members.len(), || false, now) {
+            self.core.begin_epoch(&causes, self.members.len());
+            self.retarget();
         }
-    }
-
-    /// Returns when [`Group::tick`] has something to do if no other event comes before. The time may be too early, but
-    /// never too late.
-    pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        let deadlines = [self.earliest_deadline, self.delay_until, self.retry_at, self.empty_check, self.pace.due_at];
-        deadlines.into_iter().flatten().min().filter(|_| self.end_error.is_none())
-    }
-
-    /// Plans again after topics were created, deleted or given more partitions, and rebalances if the tasks changed.
-    pub(crate) fn topics_changed(&mut self, now: Millis) -> Vec<Effect> {
-        if self.end_error.is_some() {
-            return Vec::new();
+        self.core.parked_ids().iter().for_each(|id| self.reconcile(id, now));
+        if self.core.is_dirty {
+            self.core.write(self.header(), |id| Some(GroupMember::Streams(self.members.get(id)?.stored.clone())));
         }
-        let plan = Plan::of(&self.topology, &self.image);
-        // With the same plan, the node may now have memory for tasks that it withheld.
-        let topic = plan.difference(&self.plan).or(plan.partitions.keys().next()).cloned().unwrap_or_default();
-        if plan != self.plan {
-            (self.plan, self.endpoints) = (plan, None);
-        }
-        self.rebalance_if_outdated(RebalanceReason::PartitionsChanged(topic));
-        // Continue even if no topic changed, because a restored group may already need a new epoch.
-        self.process_changes(now);
-        self.take_effects()
-    }
-
-    /// Ends the group on this coordinator, because the coordinator moved or the group is deleted. Parked heartbeats and
-    /// all later ones are refused with `why`.
-    pub(crate) fn end(&mut self, why: GroupError) -> Vec<Effect> {
-        for parked in std::mem::take(&mut self.parked).into_values() {
-            self.refuse(parked.ticket, why.clone());
-        }
-        self.effects.extend(self.leavers.drain(..).map(|leaver| leaver.response(Err(why.clone()))));
-        self.writing = None;
-        self.end_error = Some(why);
-        self.take_effects()
-    }
-
-    /// Brings an empty group back after its deletion failed.
-    pub(crate) fn revive_empty(&mut self, now: Millis) {
-        assert!(self.members.is_empty(), "only empty groups are deleted");
-        self.end_error = None;
-        self.empty_check = Some(now + self.rules.empty_check_ms);
+        self.respond_or_await_write(now);
     }
 }

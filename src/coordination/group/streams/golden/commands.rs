@@ -20,7 +20,7 @@ use crate::consumer::requests::{Heartbeat as ConsumerHeartbeat, JOIN, LEAVE};
 use crate::consumer::testing::topic;
 use crate::error::GroupError;
 use crate::machine::Machine;
-use crate::streams::Phase;
+use crate::phase::Phase;
 use crate::streams::requests::{Heartbeat, NamedTasks};
 use highwater_ids::RaftIndex;
 use highwater_metadata::command::ConfigResource;

@@ -177,7 +177,7 @@ fn named(image: &Image, partitions: TopicPartitions) -> describe_response::Assig
 mod tests {
     use super::*;
     use crate::handlers::testing;
-    use highwater_group::consumer::Phase;
+    use highwater_group::phase::Phase;
     use highwater_wire::apis::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 
     #[test]
