@@ -1,6 +1,6 @@
 //! Reads from the metadata which partitions members own.
 
-use super::pieces;
+use super::stored_members;
 use highwater_ids::TopicId;
 use highwater_metadata::group_change::{ConsumerMember, GroupMember, ShareMember};
 use highwater_metadata::image::Image;
@@ -25,7 +25,7 @@ pub fn owned_partitions(group: &str, image: &Image) -> Partitions {
 /// Returns the partitions that each member owns; none if its assignment cannot be read.
 pub fn by_member(group: &Group, image: &Image) -> BTreeMap<String, Partitions> {
     let (topology, protocol_type) = (group.topology().unwrap_or_default(), group.header.protocol_type());
-    let group = pieces::joined(group);
+    let group = stored_members::read(group);
     group.members.iter().map(|(id, member)| (id.clone(), assigned(member, protocol_type, &topology, image))).collect()
 }
 
@@ -34,6 +34,7 @@ fn assigned(member: &GroupMember, protocol_type: &str, topology: &Topology, imag
         GroupMember::Streams(member) => topology.input_partitions(&member.assigned.active, |topic| {
             i32::try_from(image.topic_by_name(topic)?.partitions.len()).ok()
         }),
+        GroupMember::InPieces(_) => Partitions::new(),
         GroupMember::Classic(_) if protocol_type != embedded::CONSUMER => Partitions::new(),
         GroupMember::Classic(member) => {
             let assigned = embedded::assigned_partitions(&member.assignment).unwrap_or_default();

@@ -347,7 +347,7 @@ impl PendingWrite {
             let is_held = |id, bytes: &_| {
                 stored.and_then(|stored| stored.blobs.get(&id)).is_some_and(|blob| blob.bytes == *bytes)
             };
-            self.parts = split(&self.handle.group, write, is_held);
+            self.parts = split(&self.handle.group, write, image.level(), is_held);
         }
         loop {
             let write = match &self.proposal {

@@ -12,7 +12,7 @@ use super::settings::Rules;
 use super::share::group::Group as ShareGroup;
 use super::timers::Millis;
 use super::upkeep::Upkeep;
-use super::{classic, consumer, pieces, streams};
+use super::{classic, consumer, stored_members, streams};
 use highwater_metadata::group_change::GroupHeader;
 use highwater_metadata::image::{Image, groups};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Machine {
 
     /// Continues from the committed state: members and generation stay, and sessions start anew.
     pub(crate) fn restore(name: &str, rules: Rules, group: &groups::Group, image: &Arc<Image>, now: Millis) -> Machine {
-        let group = &*pieces::joined(group);
+        let group = &*stored_members::read(group);
         match &group.header {
             GroupHeader::Streams { .. } => {
                 Machine::Streams(Box::new(streams::Group::restore(name, rules, group, image, now)))

@@ -5,6 +5,7 @@
 //! no other process has its instance id.
 
 use crate::error::GroupError;
+use crate::stored_members;
 use highwater_metadata::image::groups::Group;
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ pub(crate) struct UnheardStatics(BTreeMap<String, String>);
 
 impl UnheardStatics {
     pub(crate) fn of(stored: &Group) -> UnheardStatics {
-        let members = stored.members.iter();
+        let group = stored_members::read(stored);
+        let members = group.members.iter();
         UnheardStatics(members.filter_map(|(id, member)| Some((member.instance_id()?.into(), id.clone()))).collect())
     }
 

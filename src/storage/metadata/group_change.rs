@@ -11,7 +11,8 @@ use super::levels::Feature;
 use super::streams_group::StreamsMember;
 use bytes::Bytes;
 use highwater_ids::*;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// One group's next state, written by its coordinator.
@@ -64,7 +65,7 @@ pub enum GroupHeader {
         assignor: String,
         is_whole: bool,
     },
-    /// KIP-932. Known since 0.4.0.
+    /// KIP-932.
     Share {
         epoch: i32,
         /// Changes whenever the empty group gets a member. Only an empty group's offsets can be reset, so partition
@@ -74,7 +75,7 @@ pub enum GroupHeader {
         topics_hash: u64,
         is_whole: bool,
     },
-    /// KIP-1071. Known since 0.4.0.
+    /// KIP-1071.
     Streams {
         epoch: i32,
         /// The pieces of the encoded topology. They stay while the group is empty, because Kafka's tools find the
@@ -180,31 +181,93 @@ impl GroupHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlobId(pub u64);
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// A member as the image holds it. Readers first pass its group through `group/stored_members.rs`, which joins pieces
+/// and converts the forms of older levels.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "EncodedMember<'static>")]
 pub enum GroupMember {
     Classic(ClassicMember),
     Consumer(ConsumerMember),
     Share(ShareMember),
     Streams(StreamsMember),
+    /// A member that is too large for one command.
+    InPieces(Vec<Piece>),
+}
+
+/// One piece of a large member. The pieces of a whole stand in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Piece {
+    /// A blob that the member names, or `None` for the encoded member itself.
+    pub part_of: Option<BlobId>,
+    pub blob: BlobId,
+}
+
+/// The encoding of a member. A struct cannot grow in bincode, so a new field needs a further variant.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "GroupMember")]
+enum EncodedMember<'a> {
+    Classic(Cow<'a, ClassicMember>),
+    Consumer(Cow<'a, ConsumerMember>),
+    Share(Cow<'a, ShareMember>),
+    Streams(Cow<'a, StreamsMember>),
+    InPieces(Cow<'a, [Piece]>),
+    StaticStreams { instance_id: Cow<'a, str>, member: Cow<'a, StreamsMember> },
+}
+
+impl Serialize for GroupMember {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let encoded = match self {
+            GroupMember::Classic(member) => EncodedMember::Classic(Cow::Borrowed(member)),
+            GroupMember::Consumer(member) => EncodedMember::Consumer(Cow::Borrowed(member)),
+            GroupMember::Share(member) => EncodedMember::Share(Cow::Borrowed(member)),
+            GroupMember::Streams(member) => match &member.instance_id {
+                None => EncodedMember::Streams(Cow::Borrowed(member)),
+                Some(id) => EncodedMember::StaticStreams { instance_id: id.into(), member: Cow::Borrowed(member) },
+            },
+            GroupMember::InPieces(pieces) => EncodedMember::InPieces(pieces.into()),
+        };
+        encoded.serialize(serializer)
+    }
+}
+
+impl From<EncodedMember<'_>> for GroupMember {
+    fn from(encoded: EncodedMember<'_>) -> GroupMember {
+        match encoded {
+            EncodedMember::Classic(member) => GroupMember::Classic(member.into_owned()),
+            EncodedMember::Consumer(member) => GroupMember::Consumer(member.into_owned()),
+            EncodedMember::Share(member) => GroupMember::Share(member.into_owned()),
+            EncodedMember::Streams(member) => GroupMember::Streams(member.into_owned()),
+            EncodedMember::InPieces(pieces) => GroupMember::InPieces(pieces.into_owned()),
+            EncodedMember::StaticStreams { instance_id, member } => {
+                GroupMember::Streams(StreamsMember { instance_id: Some(instance_id.into()), ..member.into_owned() })
+            }
+        }
+    }
 }
 
 impl GroupMember {
     /// The names of the bytes that this member uses, each as often as the member names it.
     pub fn blobs(&self) -> impl Iterator<Item = BlobId> + '_ {
-        let protocols = match self {
-            GroupMember::Classic(member) => member.protocols.as_slice(),
-            GroupMember::Consumer(member) => member.classic.as_ref().map_or(&[][..], |classic| &classic.protocols),
-            GroupMember::Share(_) | GroupMember::Streams(_) => &[],
+        let (protocols, pieces): (&[(String, BlobId)], &[Piece]) = match self {
+            GroupMember::Classic(member) => (&member.protocols, &[]),
+            GroupMember::Consumer(ConsumerMember { classic: Some(classic), .. }) => (&classic.protocols, &[]),
+            GroupMember::InPieces(pieces) => (&[], pieces),
+            GroupMember::Consumer(_) | GroupMember::Share(_) | GroupMember::Streams(_) => (&[], &[]),
         };
-        protocols.iter().map(|(_, blob)| *blob)
+        protocols.iter().map(|(_, blob)| *blob).chain(pieces.iter().map(|piece| piece.blob))
+    }
+
+    /// Tells whether the encoding needs [`Feature::MemberFields`].
+    pub(crate) fn has_new_fields(&self) -> bool {
+        matches!(self, GroupMember::InPieces(_) | GroupMember::Streams(StreamsMember { instance_id: Some(_), .. }))
     }
 
     pub fn instance_id(&self) -> Option<&str> {
         match self {
             GroupMember::Classic(member) => member.instance_id.as_deref(),
             GroupMember::Consumer(member) => member.instance_id.as_deref(),
-            GroupMember::Streams(member) => member.instance_id(),
-            GroupMember::Share(_) => None,
+            GroupMember::Streams(member) => member.instance_id.as_deref(),
+            GroupMember::Share(_) | GroupMember::InPieces(_) => None,
         }
     }
 
@@ -215,6 +278,7 @@ impl GroupMember {
             GroupMember::Consumer(member) => (&member.client_id, &member.client_host),
             GroupMember::Share(member) => (&member.client_id, &member.client_host),
             GroupMember::Streams(member) => (&member.client_id, &member.client_host),
+            GroupMember::InPieces(_) => ("", ""),
         }
     }
 }

@@ -66,6 +66,7 @@ fn member_bytes(member: &GroupMember) -> usize {
             let classic = member.classic.as_ref().map_or(0, |classic| protocols(&classic.protocols));
             texts_bytes(texts) + lists.iter().sum::<usize>() + classic
         }
+        GroupMember::InPieces(pieces) => size_of_val(&pieces[..]),
         GroupMember::Share(member) => {
             texts_bytes(member.subscribed_topics.iter().chain(&member.rack_id)) + partitions_bytes(&member.assigned)
         }

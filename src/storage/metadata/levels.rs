@@ -115,6 +115,7 @@ features! {
     6 Forks "positions that follow unclean elections and recreated topics";
     6 Hold "the hold on deletions, and the offsets that a recovery adopts";
     6 StoredPurges "purges that hold under every leader";
+    6 MemberFields "fields for large members of groups, and for the instance ids of streams members";
     6 Resignations "eligible leaders with a full disk";
     /// Release 0.5 would not know that such a batch stands for lost state.
     6 BlankBatches "new replicas of internal topics that are damaged on all disks";
@@ -138,7 +139,7 @@ impl Feature {
     pub fn waits_for_level(self) -> bool {
         use Feature::{EligibleFromCreation, FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
         !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes | EligibleFromCreation)
-            && self != Feature::ManyFetchLanes
+            && !matches!(self, Feature::ManyFetchLanes | Feature::MemberFields)
     }
 }
 

@@ -194,6 +194,9 @@ pub fn of_config_change(change: &ConfigChange) -> Option<Feature> {
 }
 
 fn of_group_change(change: &GroupChange) -> Option<Feature> {
+    if change.write.as_ref()?.put.iter().any(|(_, member)| member.has_new_fields()) {
+        return Some(Feature::MemberFields);
+    }
     match change.write.as_ref()?.header {
         GroupHeader::Classic { .. } | GroupHeader::Consumer { .. } => None,
         GroupHeader::Share { .. } => Some(Feature::ShareGroups),

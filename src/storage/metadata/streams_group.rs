@@ -8,10 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Kafka's name of the only assignor.
 pub const STREAMS_ASSIGNOR: &str = "sticky";
 
-/// The client tag that stores a static member's instance id. A field of its own would change the layout of commands
-/// and snapshots, which release 0.4 must read.
-pub const INSTANCE_TAG: &str = "highwater.group.instance.id";
-
 /// The size of the blobs that hold a topology. Each fits into a Raft command.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -61,6 +57,9 @@ pub struct Endpoint {
 /// One stream thread of an instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamsMember {
+    /// The id of a static member. `GroupMember` encodes it.
+    #[serde(skip)]
+    pub instance_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
     pub rack_id: Option<String>,
@@ -78,12 +77,6 @@ pub struct StreamsMember {
     pub target: Tasks,
     /// For each active task that is assigned or being revoked, the member's epoch in which it got the task.
     pub active_since: BTreeMap<Task, i32>,
-}
-
-impl StreamsMember {
-    pub fn instance_id(&self) -> Option<&str> {
-        self.client_tags.get(INSTANCE_TAG).map(String::as_str)
-    }
 }
 
 /// The topics that an application reads and writes, as far as they decide its tasks.

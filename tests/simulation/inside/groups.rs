@@ -5,6 +5,7 @@ use super::exchange::{Exchange, demand};
 use super::model::{Partition, Partitions};
 use crate::report;
 use bytes::Buf;
+use highwater_group::stored_members;
 use highwater_metadata::group_change::{GroupMember, TopicPartitions};
 use highwater_metadata::group_partition::OFFSETS_TOPIC;
 use highwater_metadata::image::Image;
@@ -32,9 +33,9 @@ impl Groups {
             if self.revisions.insert(name.clone(), group.revision) == Some(group.revision) {
                 continue;
             }
-            for (id, member) in &group.members {
+            for (id, member) in &stored_members::read(group).members {
                 let epoch = match &**member {
-                    GroupMember::Classic(_) => group.header.epoch(),
+                    GroupMember::Classic(_) | GroupMember::InPieces(_) => group.header.epoch(),
                     GroupMember::Consumer(member) => member.member_epoch,
                     GroupMember::Share(member) => member.member_epoch,
                     GroupMember::Streams(member) => member.member_epoch,

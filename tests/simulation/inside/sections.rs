@@ -4,6 +4,7 @@ use super::model::Partition;
 use super::transitions::first_broken;
 use crate::machine::seam;
 use crate::report;
+use highwater_group::stored_members;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_metadata::command::Command;
 use highwater_metadata::group_change::{GroupHeader, GroupMember};
@@ -50,6 +51,7 @@ fn broken_by_group(old: Option<&Group>, new: &Group) -> Option<&'static str> {
     if !new.header.is_whole() {
         return None;
     }
+    let new = stored_members::read(new);
     let (mut partitions, mut tasks, mut instances) = (Vec::new(), Vec::<&Task>::new(), Vec::<&str>::new());
     for member in new.members.values() {
         instances.extend(member.instance_id());
@@ -59,13 +61,13 @@ fn broken_by_group(old: Option<&Group>, new: &Group) -> Option<&'static str> {
                 partitions.extend(owned.flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, number))));
             }
             GroupMember::Streams(member) => tasks.extend(member.active_since.keys()),
-            GroupMember::Classic(_) | GroupMember::Share(_) => {}
+            GroupMember::Classic(_) | GroupMember::Share(_) | GroupMember::InPieces(_) => {}
         }
     }
     let epoch_of = |member: &GroupMember| match member {
         GroupMember::Consumer(member) => Some(member.member_epoch),
         GroupMember::Streams(member) => Some(member.member_epoch),
-        GroupMember::Classic(_) | GroupMember::Share(_) => None,
+        GroupMember::Classic(_) | GroupMember::Share(_) | GroupMember::InPieces(_) => None,
     };
     let is_same_kind = |old: &&Group| old.header.type_name() == new.header.type_name();
     // An empty group is removed and made again in one command if a member joins just then.

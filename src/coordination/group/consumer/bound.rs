@@ -136,6 +136,7 @@ mod tests {
     use crate::split::split;
     use highwater_metadata::group_change::GroupWrite;
     use highwater_metadata::image::Image;
+    use highwater_metadata::levels::Level;
     use std::sync::Arc;
 
     fn rules() -> Rules {
@@ -179,7 +180,7 @@ mod tests {
     }
 
     fn check(write: &GroupWrite) {
-        for part in split("g", write, |_, _| false) {
+        for part in split("g", write, Level::newest(), |_, _| false) {
             let bytes = encoded_bytes(&part);
             // The controller's limit for one command, less the group's name and the numbers of the change.
             assert!(bytes <= 235 * 1024, "{bytes} bytes in one command");

@@ -10,7 +10,7 @@
 
 use super::records::put_text;
 use crate::assigned::{Partitions, by_member};
-use crate::pieces;
+use crate::stored_members;
 use bytes::{BufMut, Bytes};
 use highwater_metadata::group_change::{GroupHeader, GroupMember};
 use highwater_metadata::image::Image;
@@ -45,7 +45,7 @@ pub(crate) fn encode_values(stored: &Group, image: &Image) -> Vec<Vec<u8>> {
         GroupHeader::Streams { .. } => (embedded::CONSUMER, Some(STREAMS_ASSIGNOR), None),
         GroupHeader::Share { .. } => return Vec::new(),
     };
-    let group = pieces::joined(stored);
+    let group = stored_members::read(stored);
     let original = |_: &str, member: &GroupMember| {
         let GroupMember::Classic(member) = member else { return None };
         let (_, blob) = member.protocols.iter().find(|(name, _)| Some(name.as_str()) == protocol)?;
@@ -72,7 +72,7 @@ fn encode_members(group: &Group, embedded_of: impl Fn(&str, &GroupMember) -> Opt
             GroupMember::Classic(member) => (member.rebalance_timeout_ms, member.session_timeout_ms),
             GroupMember::Consumer(member) => (member.rebalance_timeout_ms, 0),
             GroupMember::Streams(member) => (member.rebalance_timeout_ms, 0),
-            GroupMember::Share(_) => (0, 0),
+            GroupMember::Share(_) | GroupMember::InPieces(_) => (0, 0),
         };
         let (client, host) = member.client();
         put_text(&mut bytes, id);

@@ -12,7 +12,7 @@ use crate::limits::refuses;
 use crate::timers::{Millis, to_millis};
 use crate::upkeep::Upkeep;
 use highwater_metadata::group_change::RebalanceReason;
-use highwater_metadata::streams_group::{INSTANCE_TAG, StreamsMember, Task, Tasks, Topology};
+use highwater_metadata::streams_group::{StreamsMember, Task, Tasks, Topology};
 use highwater_telemetry::limits;
 use std::collections::BTreeSet;
 
@@ -182,9 +182,7 @@ impl Group {
         stored.rack_id = beat.rack.clone().or(stored.rack_id);
         stored.endpoint = beat.endpoint.clone().or(stored.endpoint);
         stored.client_tags = beat.client_tags.clone().unwrap_or(stored.client_tags);
-        if let Some(instance) = beat.instance.as_deref().or_else(|| known?.instance_id()) {
-            stored.client_tags.insert(INSTANCE_TAG.to_string(), instance.to_string());
-        }
+        stored.instance_id = beat.instance.clone().or_else(|| known?.instance_id.clone());
         stored.rebalance_timeout_ms = beat.rebalance_timeout_ms.unwrap_or(stored.rebalance_timeout_ms);
         let is_changed = known != Some(&stored);
         if known.is_none_or(|known| known.process_id != stored.process_id) {

@@ -41,7 +41,7 @@ impl Member {
         let tags = stored.client_tags.iter().flat_map(|(key, value)| [key, value]);
         let host = stored.endpoint.iter().map(|endpoint| &endpoint.host);
         let texts = [&stored.client_id, &stored.client_host, &stored.process_id].into_iter().chain(&stored.rack_id);
-        id.len() + texts.chain(host).chain(tags).map(|text| text.len() + 8).sum::<usize>()
+        id.len() + texts.chain(&stored.instance_id).chain(host).chain(tags).map(|text| text.len() + 8).sum::<usize>()
     }
 
     pub(crate) fn bytes(&self, id: &str) -> usize {

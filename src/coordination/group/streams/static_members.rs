@@ -16,10 +16,10 @@ impl Group {
     /// Checks that the member may use the instance id that it names. Returns the member that it replaces.
     pub(super) fn check_instance(&self, beat: &Heartbeat) -> Result<Option<String>, GroupError> {
         let (instance, known) = (beat.instance.as_deref(), self.members.get(&beat.member));
-        if instance.is_none() || known.is_some_and(|known| known.stored.instance_id() == instance) {
+        if instance.is_none() || known.is_some_and(|known| known.stored.instance_id.as_deref() == instance) {
             return Ok(None);
         }
-        let holder = self.members.iter().find(|(_, member)| member.stored.instance_id() == instance);
+        let holder = self.members.iter().find(|(_, member)| member.stored.instance_id.as_deref() == instance);
         match (beat.epoch, holder) {
             (JOIN, _) if known.is_some() => Err(GroupError::InvalidRequest("a member cannot change its InstanceId")),
             (JOIN, None) => Ok(None),

@@ -4,7 +4,7 @@ use highwater_group::assigned::{Partitions, by_member};
 use highwater_group::coordinator::Coordinator;
 use highwater_group::error::GroupError;
 use highwater_group::lag::{Lag, LagTotal};
-use highwater_group::pieces;
+use highwater_group::stored_members;
 use highwater_ids::BrokerId;
 use highwater_metadata::group_change::{GroupHeader, GroupMember, Rebalance};
 use highwater_metadata::image::Image;
@@ -119,7 +119,7 @@ pub(crate) async fn describe(
             GroupHeader::Share { .. } => (Some("simple".to_string()), None),
         };
         let mut assignments = by_member(stored, image);
-        for (id, member) in &pieces::joined(stored).members {
+        for (id, member) in &stored_members::read(stored).members {
             let assigned = assignments.remove(id).unwrap_or_default();
             rows.assign(id, &assigned);
             answer.members.push(member_message(id, member, assigned));
@@ -177,6 +177,7 @@ fn member_message(id: &str, member: &GroupMember, assigned: Partitions) -> proto
             let session = member.classic.as_ref().map_or(0, |classic| classic.session_timeout_ms);
             (session, member.rebalance_timeout_ms, Some(member.member_epoch))
         }
+        GroupMember::InPieces(_) => (0, 0, None),
         GroupMember::Share(member) => (0, 0, Some(member.member_epoch)),
         GroupMember::Streams(member) => (0, member.rebalance_timeout_ms, Some(member.member_epoch)),
     };

@@ -8,9 +8,7 @@ use crate::handlers::operations::{GROUP_OPERATIONS, NOT_ASKED};
 use crate::repeated::first_of_each;
 use highwater_group::streams::Description;
 use highwater_group::streams::requests::NamedTasks;
-use highwater_metadata::streams_group::{
-    self as stored, INSTANCE_TAG, InternalTopic, STREAMS_ASSIGNOR, StreamsMember, Tasks,
-};
+use highwater_metadata::streams_group::{self as stored, InternalTopic, STREAMS_ASSIGNOR, StreamsMember, Tasks};
 use highwater_wire::streams::common::{Endpoint, KeyValue, TopicInfo};
 use highwater_wire::streams::describe::*;
 use std::collections::BTreeMap;
@@ -78,14 +76,14 @@ fn member(id: &str, member: &StreamsMember, topology: &stored::Topology) -> Memb
     Member {
         member_id: id.to_string(),
         member_epoch: member.member_epoch,
-        instance_id: member.instance_id().map(String::from),
+        instance_id: member.instance_id.clone(),
         rack_id: member.rack_id.clone(),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         topology_epoch: topology.epoch,
         process_id: member.process_id.clone(),
         user_endpoint: member.endpoint.clone().map(|endpoint| Endpoint { host: endpoint.host, port: endpoint.port }),
-        client_tags: pairs(&member.client_tags).into_iter().filter(|tag| tag.key != INSTANCE_TAG).collect(),
+        client_tags: pairs(&member.client_tags),
         assignment: assignment(&member.assigned),
         target_assignment: assignment(&member.target),
         ..Member::default()
