@@ -2,7 +2,7 @@
 
 use super::members::check_share_group;
 use super::requests::WaitingLetters;
-use super::state_store::{Replicated, epoch_of_mirror_reset, fresh_state_epoch, partition_count};
+use super::state_store::{Replicated, fresh_state_epoch, mirror_since_ms, partition_count};
 use super::states::StateChanges;
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;
@@ -33,9 +33,8 @@ impl Coordinator {
             let (states, mut changes) = (&state.offsets.shares, StateChanges::new());
             for (id, start) in starts {
                 let present = states.all().get(&id).filter(|present| present.start != NO_START);
-                if present.is_some_and(|it| Some(it.state_epoch) == epoch_of_mirror_reset(&image, id.topic))
-                    && image.mirrors.topics.get(&id.topic).is_some_and(|mirror| mirror.since_ms >= since_ms)
-                {
+                let reset = present.and_then(|it| it.reset_in_mirror_of_ms).filter(|ms| *ms >= since_ms);
+                if reset.is_some() && reset == mirror_since_ms(&image, id.topic) {
                     return Ok(None);
                 }
                 // A fork here lowers a copy, and the link then brings the same records again.

@@ -115,7 +115,7 @@ pub fn decode_key(mut bytes: &[u8]) -> Result<Option<StateKey<'_>>, OffsetRecord
 
 fn encode_value(state: &PartitionState, patch: &Patch) -> Vec<u8> {
     let has_more = state.extras != ShareExtras::default() || state.job.is_some() || state.sweep.is_some();
-    let is_plain = patch.is_plain() && !has_more;
+    let is_plain = patch.is_plain() && !has_more && state.reset_in_mirror_of_ms.is_none();
     let mut bytes = BytesMut::with_capacity(VALUE_FIXED_BYTES + 5 * patch.runs.len());
     bytes.put_i16(if is_plain { PLAIN_VALUE } else { PROTOBUF_VALUE });
     bytes.put_i32(state.state_epoch);
@@ -124,7 +124,8 @@ fn encode_value(state: &PartitionState, patch: &Patch) -> Vec<u8> {
     bytes.put_i64(state.start.0);
     if !is_plain {
         let (extras, job) = (Some(state.extras.clone()), state.job.clone());
-        bytes.extend(ShareState { extras, job, sweep: state.sweep, ..patch.encode() }.encode_to_vec());
+        let PartitionState { sweep, reset_in_mirror_of_ms, .. } = *state;
+        bytes.extend(ShareState { extras, job, sweep, reset_in_mirror_of_ms, ..patch.encode() }.encode_to_vec());
         return bytes.into();
     }
     let mut next = state.start.0;
@@ -145,7 +146,7 @@ pub fn decode_value(mut bytes: &[u8], before: Option<&PartitionState>) -> Result
     let version = bytes.get_i16();
     let (state_epoch, leader_epoch) = (bytes.get_i32(), LeaderEpoch(bytes.get_i32()));
     let (sequence, start) = (bytes.get_u64(), Offset(bytes.get_i64()));
-    let (patch, ShareState { extras, job, sweep, .. }) = match version {
+    let (patch, ShareState { extras, job, sweep, reset_in_mirror_of_ms, .. }) = match version {
         PLAIN_VALUE => (decode_runs(bytes, start), ShareState::default()),
         PROTOBUF_VALUE => {
             let message = ShareState::decode(bytes).map_err(|_| OffsetRecordError::BadRun)?;
@@ -156,7 +157,7 @@ pub fn decode_value(mut bytes: &[u8], before: Option<&PartitionState>) -> Result
     let mut runs = before.map(|before| before.runs.clone()).unwrap_or_default();
     runs.apply(&patch.ok_or(OffsetRecordError::BadRun)?, start);
     let extras = extras.unwrap_or_default();
-    Ok(PartitionState { state_epoch, leader_epoch, sequence, start, runs, extras, job, sweep })
+    Ok(PartitionState { state_epoch, leader_epoch, sequence, start, runs, extras, job, reset_in_mirror_of_ms, sweep })
 }
 
 fn decode_runs(mut bytes: &[u8], start: Offset) -> Option<Patch> {
@@ -274,6 +275,7 @@ mod tests {
             group in ".*",
             place in any::<(u128, i32)>(),
             slot: Option<u32>,
+            reset_in_mirror_of_ms: Option<i64>,
             start in 0..1i64 << 62,
             steps in prop::collection::vec((0..1i64 << 40, 0..1i64 << 40, 0..4usize, 0..=i16::MAX), 0..40),
         ) {
@@ -281,7 +283,7 @@ mod tests {
             let key = encode_key(StateKey { group: &group, partition, slot });
             prop_assert_eq!(decode_key(&key), Ok(Some(StateKey { group: &group, partition, slot })));
             prop_assert_eq!(offsets::decode_key(&key), Ok(None), "no committed offset has this key");
-            let state = state(start, &steps);
+            let state = PartitionState { reset_in_mirror_of_ms, ..state(start, &steps) };
             prop_assert_eq!(decode_value(&whole_value(&state), None), Ok(state));
         }
 

@@ -121,8 +121,10 @@ impl Coordinator {
             let mut changes = StateChanges::new();
             for (id, start) in starts {
                 partition_count(&image, id)?;
-                let state_epoch = epoch_of_mirror_reset(&image, id.topic).unwrap_or(state_epoch);
                 state.offsets.shares.reset(id, &image, (start.max(NO_START), state_epoch), &mut changes);
+                if let Some(Some(next)) = changes.get_mut(&id) {
+                    next.state.reset_in_mirror_of_ms = mirror_since_ms(&image, id.topic);
+                }
             }
             self.runtime.check_letters(group, &state.offsets.shares, &changes, letters)?;
             self.runtime.append_share_states(&partition, group, state, changes)
@@ -271,10 +273,8 @@ pub(super) fn fresh_state_epoch(partition: &OffsetsPartition) -> i32 {
     i32::try_from(partition.log.end().0 & i64::from(i32::MAX)).unwrap_or_default()
 }
 
-/// Returns the state epoch of an operator's reset in a mirror topic, by which the link knows to leave the start alone.
-/// No leader gets a negative epoch, and only a reversal changes the mirror's date.
-pub(super) fn epoch_of_mirror_reset(image: &Image, topic: TopicId) -> Option<i32> {
+/// Returns the time since which the topic is a mirror, if states can store it. Only a reversal changes that time.
+pub(super) fn mirror_since_ms(image: &Image, topic: TopicId) -> Option<i64> {
     let mirror = image.mirrors.topics.get(&topic).filter(|mirror| !mirror.is_promoted())?;
-    let low_bits = i32::try_from(mirror.since_ms & i64::from(i32::MAX)).ok()?;
-    image.allows(Feature::MirrorRejoin).then_some(-1 - low_bits)
+    image.allows(Feature::MirrorRejoin).then_some(mirror.since_ms)
 }

@@ -40,6 +40,9 @@ pub struct PartitionState {
     pub extras: ShareExtras,
     /// The partition's part of the last redrive.
     pub job: Option<RedriveJob>,
+    /// An operator has reset the state in a topic that has been a mirror since this time, so the link leaves the start
+    /// alone. A leader's read ends that.
+    pub(crate) reset_in_mirror_of_ms: Option<i64>,
     /// `None` while one record holds the whole state.
     pub(crate) sweep: Option<Sweep>,
 }
@@ -180,9 +183,9 @@ impl ShareStates {
             let is_left_out = !is_read(state) && read_topics.contains(&id.topic);
             let needs_start = state.start == NO_START && (is_left_out || assigned.contains(id));
             // Below level 6 only the leader can see the shortened log, until new records take the finished offsets.
-            // A read would replace the negative epoch that marks a reset in a mirror topic, which needs level 6.
+            // A read would end the mark of a reset in a mirror topic.
             let may_be_cut = is_read(state)
-                && state.state_epoch >= 0
+                && state.reset_in_mirror_of_ms.is_none()
                 && image.forks(*id).last().is_some_and(|fork| fork.epoch > state.leader_epoch);
             // Stored locks run only from the load on, and only a leader reports deferred and blocked records.
             let has_new_leader = image.partition(*id).is_some_and(|it| it.leader_epoch > state.leader_epoch);
@@ -238,7 +241,8 @@ impl ShareStates {
             None => PartitionState::at(Offset::ZERO, state_epoch),
         };
         let start = if has_lost_progress { known.start.max(Offset::ZERO) } else { known.start };
-        let state = PartitionState { state_epoch, leader_epoch, sequence: 0, start, ..known };
+        let state =
+            PartitionState { state_epoch, leader_epoch, sequence: 0, start, reset_in_mirror_of_ms: None, ..known };
         note(changes, partition, state.clone(), Vec::from_iter(changed));
         Ok(state)
     }

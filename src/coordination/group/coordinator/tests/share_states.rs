@@ -247,6 +247,9 @@ async fn a_reset_in_a_mirror_topic_outlasts_a_raised_floor_but_no_reversal() {
         let copy = world.groups.store_mirrored_starts("reset", vec![(id(0), Offset(8))], since_ms, false);
         assert_eq!(copy.await, Ok(is_copied));
     }
+    world.stage.cluster.edit(|image| image.features.extend([(LEVEL_FEATURE.to_string(), 5_i16)]));
+    world.groups.reset_share_offsets("old", vec![(id(0), Offset(2))]).await.expect("reset");
+    assert_eq!(world.groups.share_states("old").unwrap()[0].1.reset_in_mirror_of_ms, None, "level 5 has no such field");
 }
 
 #[tokio::test]
