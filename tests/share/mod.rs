@@ -25,6 +25,5 @@ mod security;
 mod story;
 mod tools;
 mod topics;
-mod upgrade;
 mod worker;
 mod workers;

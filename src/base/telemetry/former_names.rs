@@ -21,6 +21,7 @@ pub const MOVED: &[(&str, &str)] = &[
     ("group::burial", "group::offsets::tombstones"),
     ("group::consumer::group", "group::consumer::rebalance"),
     ("group::expirer", "group::offsets::expirer"),
+    ("group::features", "group::error"),
     ("group::log", "group::offsets::log"),
     ("group::rewrite", "replica::compaction"),
     ("group::share::upkeep", "group::share::loads"),

@@ -89,8 +89,6 @@ pub enum GroupError {
     TransactionEnded,
     #[error("the client may not describe a topic that it named")]
     TopicDenied,
-    #[error("{0}")]
-    NotEnabled(String),
     #[error("the share state was reset or read again since this leader read it")]
     FencedStateEpoch,
     #[error("a newer leader of the partition has read the share state")]

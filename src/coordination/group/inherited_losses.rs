@@ -36,7 +36,7 @@ impl Coordinator {
             return Ok(true);
         }
         let (partition, handle) = if is_share {
-            match self.share_group_or_new(group).await {
+            match self.share_group_or_new(group) {
                 Err(GroupError::OtherType(_)) => return Ok(true),
                 found => found?,
             }

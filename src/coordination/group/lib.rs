@@ -59,7 +59,6 @@ mod dormant;
 mod draft;
 mod effect;
 pub mod error;
-mod features;
 #[cfg(test)]
 mod golden_scripts;
 mod group_core;

@@ -8,8 +8,6 @@ use super::machine::Machine;
 use super::streams::Description;
 use super::streams::requests::{Heartbeat, HeartbeatResponse};
 use highwater_metadata::coordinator_memory::Claim;
-use highwater_metadata::group_change::GroupFeature;
-use highwater_metadata::levels::Feature;
 use highwater_wire::streams::topology_description::TopologyDescription;
 use tokio::sync::oneshot;
 
@@ -20,19 +18,11 @@ impl Coordinator {
         self.check_group_id(&beat.group)?;
         let partition = runtime.partition_of(&beat.group)?;
         beat.check(&rules.limits)?;
-        if beat.instance.is_some() {
-            runtime.require(Feature::StaticStreamsMembers)?;
-        }
         let joins = beat.epoch == JOIN;
         let bytes = beat.member_bytes() + beat.topology_bytes();
         self.check_memory(&beat.group, bytes, joins)?;
         runtime.admit_member(&beat.group, (&beat.member, None), bytes, joins)?;
         let handle = if joins {
-            // Enabling makes release 0.4 refuse older brokers, so a join that is refused must not do it.
-            if let Some(known) = partition.group(&beat.group)? {
-                known.lock().machine.check_streams_join()?;
-            }
-            runtime.enable(GroupFeature::Streams).await?;
             runtime.group_or_new(&partition, &beat.group, &runtime.memory.offsets)?
         } else {
             partition.group(&beat.group)?.ok_or(GroupError::UnknownMember)?

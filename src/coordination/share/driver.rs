@@ -222,11 +222,9 @@ impl Driver {
     async fn store_changes(&self, share: &SharePartition, key: &StateKey, state_epoch: i32) -> UntilClosed {
         let (mut stored_version, mut sequence, mut base_sequence, mut attempts) = (0, 0, 0, 0);
         loop {
-            let may_patch = self.quorum.image().allows(Feature::Jobs);
             let stores_holders = self.quorum.image().allows(Feature::JobPositions);
             let unstored = share.update(|PartitionState { machine, .. }| {
-                let is_patch =
-                    may_patch && machine.runs().len() as u64 > simulated::limit("whole runs", WHOLE_RUNS_MAX);
+                let is_patch = machine.runs().len() as u64 > simulated::limit("whole runs", WHOLE_RUNS_MAX);
                 let form = if is_patch { StoredState::changes_of } else { StoredState::of };
                 (machine.version() > stored_version).then(|| {
                     let mut state = form(machine, Now::read());

@@ -35,7 +35,11 @@ pub enum SendError {
 }
 
 /// Appends with acks=all, through the replica listener. This broker's own partitions take the same path.
-pub async fn produce(peers: &Peers, target: TopicPartition, batch: Bytes) -> Result<Option<Position>, SendError> {
+pub(crate) async fn produce(
+    peers: &Peers,
+    target: TopicPartition,
+    batch: Bytes,
+) -> Result<Option<Position>, SendError> {
     let image = peers.image();
     let leader = image.partition(target).and_then(|found| found.leader);
     let partition = PartitionProduceData::default().with_index(target.partition).with_records(Some(batch));

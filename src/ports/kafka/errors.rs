@@ -136,7 +136,7 @@ pub(crate) fn group(error: &GroupError) -> i16 {
         GroupError::FencedTopology => Code::StreamsTopologyFenced,
         GroupError::InvalidRegex => Code::InvalidRegularExpression,
         GroupError::SubscribedToTopic => Code::GroupSubscribedToTopic,
-        GroupError::UnsupportedVersion | GroupError::NotEnabled(_) => Code::UnsupportedVersion,
+        GroupError::UnsupportedVersion => Code::UnsupportedVersion,
         GroupError::FencedStateEpoch => Code::FencedStateEpoch,
         GroupError::FencedLeaderEpoch => Code::FencedLeaderEpoch,
         GroupError::LateWrite => Code::DuplicateSequenceNumber,

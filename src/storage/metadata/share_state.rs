@@ -38,7 +38,7 @@ impl StoredRun {
         self.first..Offset(self.last.0.saturating_add(1))
     }
 
-    /// Whether Kafka's messages and release 0.4 can express the run.
+    /// Whether Kafka's messages can express the run.
     pub fn is_plain(&self) -> bool {
         self.time_ms == 0 && self.state != RunState::Acquired
     }

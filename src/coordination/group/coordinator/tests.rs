@@ -1,7 +1,7 @@
 //! Tests the coordinator's answers, and when they come.
 
 mod deletion;
-mod features;
+mod group_types;
 mod members;
 mod memory;
 mod offsets;

@@ -40,12 +40,6 @@ impl Machine {
         effects
     }
 
-    /// Refuses a member of a streams group while the group has members of another type.
-    pub(crate) fn check_streams_join(&self) -> Result<(), GroupError> {
-        let is_open = matches!(self, Machine::Streams(_)) || self.is_empty() || self.is_dead();
-        if is_open { Ok(()) } else { Err(GroupError::OtherType(self.type_name())) }
-    }
-
     /// Handles a heartbeat of a streams group. A member that joins converts an empty classic or consumer group.
     pub(crate) fn streams_heartbeat(
         &mut self,

@@ -9,7 +9,6 @@ use crate::handle::{AnswerSender, GroupState};
 use crate::machine::Machine;
 use crate::offsets_partition::LedGroup;
 use highwater_ids::TopicPartition;
-use highwater_metadata::group_change::GroupFeature;
 use tokio::sync::oneshot;
 
 impl Coordinator {
@@ -20,7 +19,7 @@ impl Coordinator {
         self.check_memory(&beat.group, if beat.topics.is_some() { beat.bytes() } else { 0 }, is_join)?;
         self.runtime.admit_member(&beat.group, (&beat.member, None), beat.bytes(), is_join)?;
         let (partition, handle) = match is_join {
-            true => self.share_group_or_new(&beat.group).await?,
+            true => self.share_group_or_new(&beat.group)?,
             false => self.find(&beat.group)?.ok_or(GroupError::GroupNotFound)?,
         };
         let (sender, receiver) = oneshot::channel();
@@ -64,19 +63,17 @@ impl Coordinator {
         })
     }
 
-    /// Finds a group, whose type the caller checks under its lock. A missing one is created as a share group, which the
-    /// caller's next event stores.
-    pub(crate) async fn share_group_or_new(&self, group: &str) -> Result<LedGroup, GroupError> {
+    /// Finds a share group, whose type the caller checks again under its lock. A missing one is created, and the
+    /// caller's next event stores it.
+    pub(crate) fn share_group_or_new(&self, group: &str) -> Result<LedGroup, GroupError> {
         self.check_group_id(group)?;
         let partition = self.runtime.partition_of(group)?;
-        // Enabling ends the way back to an earlier release, so a request that is refused must not do it.
         if let Some(known) = partition.group(group)? {
             let refusal = check_share_group(&known.lock()).err();
             if let Some(error @ GroupError::OtherType(_)) = refusal {
                 return Err(error);
             }
         }
-        self.runtime.enable(GroupFeature::Share).await?;
         let rules = self.runtime.settings.rules;
         let handle = self.runtime.group_or_new(&partition, group, &self.runtime.memory.share_states)?;
         {

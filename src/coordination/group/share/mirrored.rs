@@ -20,7 +20,7 @@ impl Coordinator {
         since_ms: i64,
         only_missing: bool,
     ) -> Result<bool, GroupError> {
-        let (partition, handle) = match self.share_group_or_new(group).await {
+        let (partition, handle) = match self.share_group_or_new(group) {
             Err(GroupError::OtherType(_)) => return Ok(false),
             found => found?,
         };

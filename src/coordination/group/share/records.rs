@@ -4,7 +4,7 @@
 //! key    version i16 (0x4857) · topic id · partition i32 · the group's id in UTF-8, to the end
 //!        version i16 (0x4858) · slot u32 · the same three fields
 //! value  version i16 · state epoch i32 · leader epoch i32 · sequence u64 · start i64 · the rest, to the end
-//!        version 0: runs; version 1: a protobuf `ShareState`
+//!        version 1: a protobuf `ShareState`; version 0, which only releases before 0.6 wrote: runs
 //! run    gap after the run before, or after the start · length − 1 · delivery count × 8 + state; three zigzag varints
 //! ```
 //!
@@ -13,18 +13,18 @@
 //! *sweep* moves through all offsets. After one turn, the records before the turn are needless. Turns use the even and
 //! the odd slots in turn, so compaction removes only needless records.
 //!
-//! Kafka's tools and releases before 0.4 skip keys of an unknown version. Slots and version 1 need feature level 5.
+//! Kafka's tools skip keys of an unknown version.
 
 use super::states::{NextState, PartitionState};
 use crate::error::OffsetRecordError;
 use crate::offsets::records::Pair;
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut};
 use highwater_ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use highwater_metadata::share_state::patch::{ALL_OFFSETS, Patch};
 use highwater_metadata::share_state::{RUNS_MAX, RunState, StoredRun};
 use highwater_platform::simulated;
-use highwater_proto::metadata::{ShareExtras, ShareState, Sweep};
-use highwater_records::varint::{put_long, take_long};
+use highwater_proto::metadata::{ShareState, Sweep};
+use highwater_records::varint::take_long;
 use prost::Message;
 use uuid::Uuid;
 
@@ -56,7 +56,6 @@ pub(crate) fn encode(
     let key = |slot| encode_key(StateKey { group, partition, slot });
     let sweep = before.and_then(|before| before.sweep).unwrap_or_default();
     let swept_runs = simulated::limit("swept runs", SWEPT_RUNS) as usize;
-    // A leader patches only from level 5 on. Below it, a read changes no range, and its state is small enough.
     let is_patched = |NextState { state, changed }: &NextState| {
         let is_patch = !changed.is_empty() && !changed.contains(&ALL_OFFSETS);
         state.runs.len() > if is_patch { 2 * swept_runs } else { RUNS_MAX }
@@ -114,28 +113,17 @@ pub fn decode_key(mut bytes: &[u8]) -> Result<Option<StateKey<'_>>, OffsetRecord
 }
 
 fn encode_value(state: &PartitionState, patch: &Patch) -> Vec<u8> {
-    let has_more = state.extras != ShareExtras::default() || state.job.is_some() || state.sweep.is_some();
-    let is_plain = patch.is_plain() && !has_more && state.reset_in_mirror_of_ms.is_none();
-    let mut bytes = BytesMut::with_capacity(VALUE_FIXED_BYTES + 5 * patch.runs.len());
-    bytes.put_i16(if is_plain { PLAIN_VALUE } else { PROTOBUF_VALUE });
+    let PartitionState { sweep, reset_in_mirror_of_ms, .. } = *state;
+    let (extras, job) = (Some(state.extras.clone()), state.job.clone());
+    let message = ShareState { extras, job, sweep, reset_in_mirror_of_ms, ..patch.encode() };
+    let mut bytes = Vec::with_capacity(VALUE_FIXED_BYTES + 8 * patch.runs.len());
+    bytes.put_i16(PROTOBUF_VALUE);
     bytes.put_i32(state.state_epoch);
     bytes.put_i32(state.leader_epoch.0);
     bytes.put_u64(state.sequence);
     bytes.put_i64(state.start.0);
-    if !is_plain {
-        let (extras, job) = (Some(state.extras.clone()), state.job.clone());
-        let PartitionState { sweep, reset_in_mirror_of_ms, .. } = *state;
-        bytes.extend(ShareState { extras, job, sweep, reset_in_mirror_of_ms, ..patch.encode() }.encode_to_vec());
-        return bytes.into();
-    }
-    let mut next = state.start.0;
-    for run in &patch.runs {
-        put_long(&mut bytes, run.first.0 - next);
-        put_long(&mut bytes, run.last - run.first);
-        put_long(&mut bytes, i64::from(run.delivery_count) * 8 + i64::from(run.state.code()));
-        next = run.last.0 + 1;
-    }
-    bytes.into()
+    bytes.extend(message.encode_to_vec());
+    bytes
 }
 
 /// Returns the state after a record. A patch needs the state `before` it.
@@ -264,9 +252,12 @@ mod tests {
             slot: None,
         });
         assert_eq!(key, [&b"HW"[..], &[0; 15], &[1, 0, 0, 0, 2], b"a:b"].concat());
-        let fixed = [0, 0, 0, 0, 0, 7, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 10];
-        let runs = [0, 0, 32, 2, 0xd8, 4, 4];
-        assert_eq!(whole_value(&state(10, &[(0, 0, 0, 2), (1, 300, 1, 0)])), [&fixed[..], &runs].concat());
+        let fixed = [0, 0, 0, 7, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 10];
+        let (state, runs) = (state(10, &[(0, 0, 0, 2), (1, 300, 1, 0)]), [0, 0, 32, 2, 0xd8, 4, 4]);
+        let ranges = [0x0a, 11, 0, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
+        let message = [&ranges[..], &[0x12, 9, 20, 0, 32, 0, 2, 0xd8, 4, 4, 0], &[0x1a, 0]].concat();
+        assert_eq!(whole_value(&state), [&[0, 1][..], &fixed, &message].concat());
+        assert_eq!(decode_value(&[&[0, 0][..], &fixed, &runs].concat(), None), Ok(state), "version 0 is still read");
     }
 
     proptest! {
@@ -288,9 +279,10 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_give_an_error_or_ordered_runs(start in any::<i64>(), tail in any::<Vec<u8>>()) {
+        fn any_bytes_give_an_error_or_ordered_runs(version in 0..2u8, start in any::<i64>(), tail in any::<Vec<u8>>()) {
             let _any_outcome = decode_key(&[&b"HW"[..], &tail].concat());
-            if let Ok(read) = decode_value(&[whole_value(&state(start, &[])), tail].concat(), None) {
+            let fixed = &whole_value(&state(start, &[]))[2..VALUE_FIXED_BYTES];
+            if let Ok(read) = decode_value(&[&[0, version][..], fixed, &tail].concat(), None) {
                 prop_assert!(read.runs.iter().is_sorted_by(|one, next| one.last < next.first));
                 prop_assert!(read.lag(Offset(0), Offset(100)) <= 100);
             }

@@ -109,7 +109,7 @@ impl Coordinator {
         starts: Vec<(TopicPartition, Offset)>,
         letters: WaitingLetters,
     ) -> Result<(), GroupError> {
-        let (partition, handle) = self.share_group_or_new(group).await?;
+        let (partition, handle) = self.share_group_or_new(group)?;
         let append = |state: &mut GroupState| -> Result<Replicated, GroupError> {
             let (image, state_epoch) = (self.runtime.image(), fresh_state_epoch(&partition));
             // No leader gets a state during a restore, so the members only wait.

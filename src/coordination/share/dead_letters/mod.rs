@@ -8,8 +8,7 @@
 //!    └→ `transfer`: appends the batch exactly once
 //! ```
 //!
-//! A record stays in the state "archiving" until its letter is replicated. So a letter is never lost. Below
-//! feature level 5 there are no transfers, and it may be written twice.
+//! A record stays in the state "archiving" until its letter is replicated. So a letter is never lost.
 
 pub(crate) mod letter;
 mod originals;

@@ -13,13 +13,12 @@ use highwater_config::topic::ACCEPTS_DEAD_LETTERS;
 use highwater_ids::*;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, IntentError, TopicIntent};
-use highwater_metadata::levels::Feature;
 use highwater_platform::log_limit::LogLimit;
 use highwater_platform::{clock, threads};
 use highwater_proto::metadata::Transfer;
 use highwater_replica::error::PartitionError;
 use highwater_replica::partition::Partition;
-use highwater_transfer::calls::{self, SendError};
+use highwater_transfer::calls::SendError;
 use highwater_transfer::series::{self, Series};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,11 +131,6 @@ impl DeadLetterWriter {
         let count = i32::try_from(topic.partitions.len().max(1)).unwrap_or(i32::MAX);
         let partition = TopicPartition::new(topic.id, source.id.partition % count);
         let offsets = || records.iter().map(|record| record.offset);
-        if !image.allows(Feature::Jobs) {
-            calls::produce(&self.peers, partition, batch.build().map_err(SendError::from)?).await?;
-            finish(share, &records, true);
-            return Ok(Outcome::Progress);
-        }
         let step = match repeated {
             Some(step) => step,
             None => store(share, series.next(last.as_ref(), partition, offsets())).await?,

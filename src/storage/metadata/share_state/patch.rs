@@ -28,7 +28,7 @@ impl Patch {
         self.ranges == [ALL_OFFSETS]
     }
 
-    /// Whether Kafka's messages and release 0.4 can express the patch.
+    /// Whether Kafka's messages can express the patch.
     pub fn is_plain(&self) -> bool {
         self.is_whole() && self.runs.len() <= super::RUNS_MAX && self.runs.iter().all(StoredRun::is_plain)
     }

@@ -45,8 +45,6 @@ pub(super) struct Cluster {
     pub loses_answer: Mutex<Option<bool>>,
     /// No command is applied, and each fails at once.
     pub loses_all: Mutex<bool>,
-    /// Each intent is refused as a whole.
-    pub refuses_all: Mutex<bool>,
     /// The changes of each command.
     pub commands: Mutex<Vec<Vec<GroupChange>>>,
 }
@@ -75,7 +73,6 @@ impl Cluster {
             is_stale_once: Mutex::new(false),
             loses_answer: Mutex::default(),
             loses_all: Mutex::default(),
-            refuses_all: Mutex::default(),
             commands: Mutex::default(),
         })
     }
@@ -128,10 +125,6 @@ impl Cluster {
     }
 
     fn apply(&self, intent: Intent) -> IntentAnswer {
-        if let Intent::EnableGroups(feature) = intent {
-            Arc::make_mut(&mut self.image.lock()).features.insert(feature.name().into(), feature.level());
-            return IntentAnswer::Done;
-        }
         let Intent::ChangeGroups(changes) = intent else { panic!("unexpected {intent:?}") };
         self.commands.lock().push(changes.clone());
         let mut image = self.image.lock();
@@ -150,9 +143,6 @@ impl ControllerChannel for Cluster {
         let mut gate = self.gate.subscribe();
         Box::pin(async move {
             gate.wait_for(|open| *open).await.expect("the cluster lives");
-            if *self.refuses_all.lock() {
-                return Err(SubmitError::Refused("controller 9 does not respond".into()));
-            }
             let loses_answer = self.loses_answer.lock().take();
             if loses_answer == Some(false) || *self.loses_all.lock() {
                 return Err(SubmitError::Unreachable("the controller died".into()));
