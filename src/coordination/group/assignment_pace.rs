@@ -1,4 +1,7 @@
 //! Keeps a group's assignments apart by its assignment interval (KIP-1263). Members join and leave at once all the same.
+//!
+//! A member that joins during the interval gets the present epoch and no partitions. The partitions of a member that
+//! leaves have no owner until the interval is over.
 
 use super::timers::Millis;
 use highwater_config::assignment_interval::{INTERVALS, Protocol};

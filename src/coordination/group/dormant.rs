@@ -1,4 +1,6 @@
 //! The little that is left of a state machine while its group has no members and nothing to write.
+//!
+//! A dormant group has no timer. The next event wakes it in the way in which a new coordinator restores a group.
 
 use bytes::Bytes;
 use highwater_metadata::group_change::GroupHeader;

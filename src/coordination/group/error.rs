@@ -1,4 +1,4 @@
-//! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin_context/errors.rs`
+//! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin/context/errors.rs`
 //! to those of gRPC.
 
 use highwater_budget::Shortage;

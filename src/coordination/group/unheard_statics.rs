@@ -3,6 +3,8 @@
 //! A classic static member that returns during a rebalance learns its new id before that is committed. If the
 //! coordinator moves then, the next one knows only the former id. FENCED_INSTANCE_ID would end the application, although
 //! no other process has its instance id.
+//!
+//! If two processes do share the instance id, the one that was replaced may get its place back.
 
 use crate::error::GroupError;
 use crate::stored_members;

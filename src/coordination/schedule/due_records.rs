@@ -7,6 +7,9 @@
 //! ── delivered ──┼── kept, or wanted by the round ──┼── only in the index ──→ due times
 //!                                                  end
 //! ```
+//!
+//! A step that finds a record missing reads its batch itself. So the first deliveries of a new leader are late by up to
+//! one pass over the batches.
 
 use super::index::Index;
 use super::journal;

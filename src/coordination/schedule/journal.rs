@@ -7,6 +7,9 @@
 //!
 //! librdkafka stalls at a key of any other length. Each record is a batch of its own, without a producer. Consumers
 //! skip control batches, and clients cannot write them.
+//!
+//! Each entry lies behind the records that it is about. So neither a new log start nor a purge deletes an entry that is
+//! needed. A damaged batch stops the partition until it is repaired, because skipping it would lose records.
 
 use super::types::ScheduleError;
 use highwater_ids::{LeaderEpoch, Offset};

@@ -2,6 +2,9 @@
 //!
 //! The target may go back to an older copy: a replica that was behind, or the bucket. So a step is *settled* only once
 //! all those copies have its records. Until then the log keeps them, and a backup of the log has them too.
+//!
+//! The leader takes a *mark* every few seconds, and judges it later. No upload is needed if neither topic uploads. A
+//! checkpoint is taken from one image, so if it has the schedule's new log start, it has the target's upload too.
 
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;

@@ -12,6 +12,9 @@
 //! Only unfinished records take memory, and only they count against the limits. So one slow record stalls nothing.
 //! `order` has the part for ordered groups, `stranded` that for locks without a session, and `dead` that for dead
 //! records.
+//!
+//! In a group with a back-off or with order, the limit of locks counts only acquired and archiving records.
+//! `highwater.share.deferred.max` limits the others.
 
 pub(crate) mod dead;
 mod order;

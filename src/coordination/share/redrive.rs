@@ -2,6 +2,9 @@
 //! alone. The write that stores those records also stores how far the letters are used, so each letter counts once.
 //!
 //! Only if the log no longer has a record, its letter's copy is appended to the topic, by a transfer.
+//!
+//! A letter counts only if it names this group, topic id and partition. The ranges of used letters carry a leader
+//! epoch, so that a fork of the dead-letter topic can cut them.
 
 use super::dead_letters::letter::{Origin, Payload};
 use super::error::ShareError;

@@ -7,6 +7,9 @@
 //! A step names its records, its target, a producer id and a sequence. A new leader sends the stored step again, and
 //! the target drops a batch that has the sequence of its newest one. A former leader can send only a step that was
 //! stored, and the target refuses it once it has a later one (`log/partition/producers.rs`).
+//!
+//! A repeated step arrives twice only if the target's leader knows nothing of the first batch, because it began to copy
+//! the log after that batch was deleted.
 
 use super::calls::{SendError, produce};
 use highwater_client::inter_broker::Peers;

@@ -4,6 +4,15 @@
 //!
 //! Requests are numbered in their order (`join#3` is the answer to the third). A fresh member id is the client's name
 //! with the number of joins so far.
+//!
+//! | line | meaning |
+//! |---|---|
+//! | `rules delay=3000 size=3` | the initial rebalance delay in milliseconds, and the group's maximum size |
+//! | `@10 join b v=4 with=range:B` | client `b` sends version 4, with the protocol `range` and the metadata `B` |
+//! | `@20 join a as=a-1 instance=X` | client `a` names its member id and its instance id |
+//! | `@30 sync a-1 gen=2 give=a-1:p0` | the leader `a-1` assigns `p0` in generation 2 |
+//! | `@40 committed`, `landed`, `torn` | the write is committed; without the coordinator's knowledge; only in part |
+//! | `-> Stable 2, until 10020` | the group's state and generation, and its next deadline |
 
 use super::requests::{Join, Joined, Leaver, SyncGroup};
 use super::*;

@@ -13,6 +13,13 @@
 //! The state machine reads no clock, sends nothing and uses no random numbers. Times and fresh member ids come with the
 //! events. A parked request is a ticket. The commit of an assignment is an effect, and its outcome comes back as an
 //! event.
+//!
+//! It differs from Kafka's coordinator in four points:
+//!
+//! - Member ids that were given out and not used yet count as members, so that their number is bounded.
+//! - A static member may return to a full group.
+//! - A static member that is away during a rebalance keeps its session.
+//! - If the last member that a rebalance waits for is replaced, the waiting joins continue at once.
 
 mod commit;
 mod convert;

@@ -3,6 +3,9 @@
 //! ```text
 //! transaction_place ─→ the handler asks the transaction's coordinator ─→ commit_offsets_in ─→ … marker: `markers.rs`
 //! ```
+//!
+//! The request has no sequence number, and below version 5 the epoch stays from one transaction to the next. So a
+//! delayed request can join its producer's next transaction and set an older offset, as in Kafka.
 
 use super::log::{PendingAppend, Transaction};
 use super::records::OffsetRecord;

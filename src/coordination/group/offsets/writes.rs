@@ -1,4 +1,7 @@
 //! Appends offset records to the log, and makes them visible once they are replicated.
+//!
+//! A commit fails if the ISR falls below its minimum, but its record stays in the log. So the offset stays pending
+//! until the high watermark has passed it.
 
 use super::records::{OffsetKey, OffsetRecord};
 use crate::error::GroupError;

@@ -3,6 +3,8 @@
 //! A subtopology has as many tasks as its largest input has partitions, and so many partitions have its changelogs. A
 //! repartition topic takes its number from the first of these: the topology, the existing topic, a topic that it is
 //! joined with, its reader's existing changelog, and the subtopology that writes to it.
+//!
+//! The plan is not stored. Each coordinator derives it again.
 
 use highwater_metadata::image::Image;
 use highwater_metadata::streams_group::{InternalTopic, Subtopology, Topology};

@@ -3,6 +3,9 @@
 //! Clients neither acknowledge nor renew such a record, although their worker goes on with it. So the lock stays with
 //! its member, and that member's next fetch gets the record again. No other member may get it, because a client that
 //! fetches ahead may still be at work.
+//!
+//! A former leader's delivery does not count as an attempt. One of the present leader does, so that a record which
+//! breaks its worker's connection still dies.
 
 use super::Machine;
 use crate::runs::{LockSession, Run, State};

@@ -9,6 +9,9 @@
 //! m1 insists a …   (asks by its id, even if it is no member)
 //! after 1000 │ hold │ lands │ lands all │ fails │ is lost │ tears with m1 m2 │ coordinator moves │ describe
 //! ```
+//!
+//! After `hold` each write waits for `lands`. After `fails` and `is lost` the coordinator does not learn the outcome,
+//! and Raft has applied the write only in the second case. `tears with m1` commits only the part with `m1`.
 
 use super::show;
 use super::world::{NAME, World};
