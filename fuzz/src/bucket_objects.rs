@@ -5,20 +5,20 @@
 use crate::batches::{abort_marker, correct_checksums, sample};
 use crate::sample_log::{CONFIG, PARTITION};
 use highwater::ids::{Offset, ProducerId};
-use highwater::log::partition::tiering::DetachedProducers;
+use highwater::log::partition::tier::DetachedProducers;
 use highwater::log::partition::transactions::types::AbortedTransaction;
 use highwater::metadata::image::tiers::{ObjectId, TieredPartition};
 use highwater::metadata::raft::types::{decode_message, encode_message};
 use highwater::records::batch::BatchHeader;
 use highwater::records::builder::BatchBuilder;
-use highwater::tier::checkpoint::contents::{Contents, SavedPartition, SavedTopic, Secrets};
-use highwater::tier::checkpoint::format::Checkpoint;
-use highwater::tier::checkpoint::secrets::SealedSecrets;
-use highwater::tier::frame::{checksum, seal};
-use highwater::tier::manifest::{Manifest, Page, PageRef, SegmentRef};
-use highwater::tier::name::{self, ObjectKind};
-use highwater::tier::segment::{SegmentBuilder, Trailer, check_batches};
-use highwater::tier::state::{EndState, OpenTransaction};
+use highwater::tier::backup::checkpoint::contents::{Contents, SavedPartition, SavedTopic, Secrets};
+use highwater::tier::backup::checkpoint::format::Checkpoint;
+use highwater::tier::backup::checkpoint::secrets::SealedSecrets;
+use highwater::tier::objects::frame::{checksum, seal};
+use highwater::tier::objects::manifest::{Manifest, Page, PageRef, SegmentRef};
+use highwater::tier::objects::name::{self, ObjectKind};
+use highwater::tier::objects::segment::{SegmentBuilder, Trailer, check_batches};
+use highwater::tier::objects::state::{EndState, OpenTransaction};
 
 const ID: ObjectId = ObjectId { revision: 1, random: 2 };
 /// The bytes of a frame before its body, and behind it.

@@ -125,7 +125,7 @@ fn a_node_with_the_url_of_a_copy_uploads_and_drops_nothing() {
     wait_for_state(&cluster, "failing", "a copy of the bucket");
     assert!(!other.join("topics").exists());
     let claimed = cluster.cli(3, &["tier", "claim", "--yes", "--accept-loss"]);
-    assert!(!claimed.ok() && claimed.stderr().contains("works with another store"), "{}", claimed.stderr());
+    assert!(!claimed.ok() && claimed.stderr().contains("works with another bucket"), "{}", claimed.stderr());
 
     node.kill();
     cluster.start_node(3);
@@ -142,14 +142,14 @@ fn a_controller_does_not_make_its_copy_the_bucket() {
     cluster.create_topic("t", 1, 3, &TIERED);
     json(&cluster, "tier sync");
     stop(&cluster);
-    // Any node may win the election, so each gets a store of its own.
+    // Any node may win the election, so each gets a bucket of its own.
     buckets[1..].iter().for_each(|other| copy(&buckets[0], other));
     let _nodes = [1, 2, 3].map(|node| serve(&cluster, node, &buckets[usize::from(node) - 1]));
     wait_until_ready(&cluster, 1);
     cluster.wait_served("t");
     produce(&cluster, "t", 0..100);
     assert_refused(&cluster, "tier sync --wait 2s", "the backup is not complete");
-    wait_for_state(&cluster, "failing", "has another store");
+    wait_for_state(&cluster, "failing", "has another bucket");
     assert!(buckets.iter().all(|bucket| !bucket.join("topics").exists()));
 }
 

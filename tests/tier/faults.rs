@@ -22,11 +22,11 @@ fn a_failing_store_is_explained_and_loses_nothing() {
     cluster.dev(&["--detach", "--set", &right]).assert_ok("dev");
     json(&cluster, "tier sync");
     let faults = [
-        (Fault::Down, "unavailable", "the store is unavailable"),
+        (Fault::Down, "unavailable", "the bucket is unavailable"),
         (Fault::Throttling, "throttled", "limits requests"),
-        (Fault::Full, "full", "the store is full"),
-        (Fault::Slow, "timeout", "the store is too slow"),
-        (Fault::LosesResponses, "unavailable", "the store is unavailable"),
+        (Fault::Full, "full", "the bucket is full"),
+        (Fault::Slow, "timeout", "the bucket is too slow"),
+        (Fault::LosesResponses, "unavailable", "the bucket is unavailable"),
     ];
     let mut end = 100;
     for (fault, kind, advice) in faults {
@@ -70,13 +70,13 @@ fn a_failing_store_is_explained_and_loses_nothing() {
 fn damage_is_found(s3: &S3Server, cluster: &Cluster) {
     let segments: Vec<String> = s3.objects("topics").into_iter().filter(|name| name.ends_with(".segment")).collect();
     let (missing, damaged) = (&segments[0], &segments[1]);
-    s3.with_store(async |store| {
-        let mut bytes = store.get(damaged, 1 << 20).await?.to_vec();
+    s3.with_client(async |client| {
+        let mut bytes = client.get(damaged, 1 << 20).await?.to_vec();
         bytes[70] ^= 1;
-        store.put(damaged, vec![bytes.into()]).await?;
-        store.delete(vec![missing.clone()]).await
+        client.put(damaged, vec![bytes.into()]).await?;
+        client.delete(vec![missing.clone()]).await
     })
-    .expect("the store works");
+    .expect("the bucket works");
     let verified = cli(cluster, "tier verify --deep");
     let has_line = |object: &str, problem: &str| {
         verified.stdout().lines().any(|line| line.contains(object) && line.contains(problem))

@@ -235,8 +235,8 @@ fn a_repair_undoes_the_compaction_whose_result_is_lost() {
 #[test]
 fn a_repair_knows_the_records_that_a_restore_has_left_behind_without_its_checkpoint() {
     let bucket = tempfile::tempdir().unwrap();
-    let (store, kept) = ([url(bucket.path())], ["highwater.tier.checkpoint.retention.ms=3600000"]);
-    let old = start("tier-skipped", 1, &store, &kept);
+    let (location, kept) = ([url(bucket.path())], ["highwater.tier.checkpoint.retention.ms=3600000"]);
+    let old = start("tier-skipped", 1, &location, &kept);
     old.create_topic("t", 1, 1, &["remote.storage.enable=true", "local.retention.ms=1"]);
     let partition = bucket.path().join(partition_directory(&old, "t"));
     upload(&old, "t", 0..20);
@@ -246,7 +246,7 @@ fn a_repair_knows_the_records_that_a_restore_has_left_behind_without_its_checkpo
     let old_segments =
         Vec::from_iter(objects(&partition, "segment").into_iter().map(|it| (fs::read(&it).unwrap(), it)));
 
-    let new = start("tier-skipped-new", 1, &store, &kept);
+    let new = start("tier-skipped-new", 1, &location, &kept);
     json(&new, &format!("cluster restore --yes --checkpoint {checkpoint}"));
     let inherited = Vec::from_iter(fs::read_dir(bucket.path().join("checkpoints")).unwrap().flatten());
     upload(&new, "t", 20..40);
@@ -265,9 +265,9 @@ fn replicas_become_whole_and_moves_wait_before_the_upgrade_is_finalized() {
         return;
     }
     let (bucket, cluster) = (tempfile::tempdir().unwrap(), Cluster::reserve("tier-level-five", 3));
-    let (port, dir, store) = (cluster.port.to_string(), cluster.dir.to_str().unwrap(), url(bucket.path()));
+    let (port, dir, location) = (cluster.port.to_string(), cluster.dir.to_str().unwrap(), url(bucket.path()));
     let session = format!("broker.session.timeout.ms={LONG_SESSION_MS}");
-    let mut arguments = vec!["dev", "--detach", "--port", &port, "--dir", dir, "--set", &store, "--set", &session];
+    let mut arguments = vec!["dev", "--detach", "--port", &port, "--dir", dir, "--set", &location, "--set", &session];
     arguments.extend(SHORT_INTERVALS.into_iter().flat_map(|setting| ["--set", setting]));
     run(LAST_RELEASE, &arguments).assert_ok("the release's dev");
     run(LAST_RELEASE, &["dev", "stop", "--dir", dir]).assert_ok("dev stop");

@@ -1,4 +1,4 @@
-//! An HTTP proxy that makes a store slow, down, full or throttling. It serves one request on each connection.
+//! An HTTP proxy that makes a bucket slow, down, full or throttling. It serves one request on each connection.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -259,8 +259,8 @@ fn a_leader_with_the_last_good_copy_is_replaced_only_after_the_repair() {
 #[test]
 fn a_repair_takes_no_records_that_a_restore_has_left_behind() {
     let bucket = tempfile::tempdir().unwrap();
-    let (store, kept) = ([url(bucket.path())], ["highwater.tier.checkpoint.retention.ms=3600000"]);
-    let old = start("tier-abandoned", 1, &store, &kept);
+    let (location, kept) = ([url(bucket.path())], ["highwater.tier.checkpoint.retention.ms=3600000"]);
+    let old = start("tier-abandoned", 1, &location, &kept);
     old.create_topic("t", 1, 1, &KEPT);
     let partition = bucket.path().join(partition_directory(&old, "t"));
     upload(&old, "t", 0..20);
@@ -274,7 +274,7 @@ fn a_repair_takes_no_records_that_a_restore_has_left_behind() {
         new_segments.for_each(|path| fs::remove_file(path).unwrap());
     };
 
-    let new = start("tier-abandoned-new", 1, &store, &kept);
+    let new = start("tier-abandoned-new", 1, &location, &kept);
     json(&new, &format!("cluster restore --yes --checkpoint {checkpoint}"));
     upload(&new, "t", 20..80);
     lose_new_objects();
@@ -286,7 +286,7 @@ fn a_repair_takes_no_records_that_a_restore_has_left_behind() {
     assert_eq!(offsets(&failing_json(&new, "tier repair")["lost"]), Vec::from_iter(Some(20..80)));
 
     new.kill(1);
-    let third = start("tier-abandoned-third", 1, &store, &kept);
+    let third = start("tier-abandoned-third", 1, &location, &kept);
     json(&third, "cluster restore --yes --allow-damage");
     assert_eq!(offsets(&failing_json(&third, "tier repair")["lost"]), Vec::from_iter(Some(20..80)));
 }

@@ -64,7 +64,7 @@ fn a_restore_after_a_sync_loses_nothing_and_only_the_last_restored_cluster_write
     wait_for("the audit log has the failed restore and the good one", DEADLINE, || {
         let log = std::fs::read_to_string(audit.path()).unwrap();
         let mut restores = log.lines().filter(|line| line.contains("Tier/Restore\""));
-        let has_failure = restores.any(|line| line.contains("FailedPrecondition") && line.contains("store is full"));
+        let has_failure = restores.any(|line| line.contains("FailedPrecondition") && line.contains("bucket is full"));
         (has_failure && restores.any(|line| line.contains(r#""result":"Ok""#))).then_some(())
     });
     assert_eq!(metadata(&first), saved);
@@ -107,9 +107,9 @@ fn only_the_owner_writes(former: &Cluster, owner: &Cluster) {
 #[test]
 fn an_older_checkpoint_brings_a_deleted_topic_back_and_the_first_cluster_reclaims_its_bucket() {
     let directory = tempfile::tempdir().unwrap();
-    let store = [format!("highwater.tier.url={}", directory.path().display())];
+    let location = [format!("highwater.tier.url={}", directory.path().display())];
     let long_retention = ["highwater.tier.checkpoint.retention.ms=3600000"];
-    let live = start("tier-live", 1, &store, &long_retention);
+    let live = start("tier-live", 1, &location, &long_retention);
     live.create_topic("t", 1, 1, &TIERED);
     produce(&live, "t", 0..100);
     live.create_topic("deleted", 1, 1, &TIERED);
@@ -117,7 +117,7 @@ fn an_older_checkpoint_brings_a_deleted_topic_back_and_the_first_cluster_reclaim
     let before_deletion = json(&live, "tier sync")["checkpoint"].clone();
     json(&live, "topic delete deleted");
     json(&live, "tier sync");
-    let trial = start("tier-trial", 1, &store, &long_retention);
+    let trial = start("tier-trial", 1, &location, &long_retention);
     assert_refused(&trial, "cluster restore --yes --checkpoint 9999", "is not kept");
     json(&trial, &format!("cluster restore --yes --checkpoint {before_deletion}"));
     assert_eq!(consume(&trial, "deleted --from-beginning"), Vec::from_iter(0..100));

@@ -2,14 +2,14 @@
 
 use super::support::*;
 use crate::support::{Cluster, wait_for};
-use highwater::tier::checkpoint::format::Checkpoint;
+use highwater::tier::backup::checkpoint::format::Checkpoint;
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub fn store_in(directory: &Path) -> [String; 1] {
+pub fn bucket_in(directory: &Path) -> [String; 1] {
     [format!("highwater.tier.url={}", directory.display())]
 }
 
@@ -66,7 +66,7 @@ fn assert_kept(cluster: &Cluster, topic: &str) {
 fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires() {
     let bucket = tempfile::tempdir().unwrap();
     let files = ["log.retention.ms=-1", "message.max.bytes=5000000", "offsets.retention.minutes=99999"];
-    let lost = start("restore-files", 1, &store_in(bucket.path()), &files);
+    let lost = start("restore-files", 1, &bucket_in(bucket.path()), &files);
     lost.create_topic("history", 1, 1, &TIERED);
     produce_old_records(&lost, "history");
     cli(&lost, "acl add alice may read topic history").assert_ok("acl add");
@@ -77,7 +77,7 @@ fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires()
         checkpoint.contents.topics[0].configs.insert("retention.ms".into(), "1000".into());
     });
 
-    let new = start("restore-files-new", 1, &store_in(bucket.path()), &[]);
+    let new = start("restore-files-new", 1, &bucket_in(bucket.path()), &[]);
     let told = cli(&new, "cluster restore --yes").assert_ok("restore").stdout();
     assert_kept(&new, "history");
     for warning in ["max.message.bytes=5000000, retention.ms=-1", "offsets.retention.minutes=99999", "authorizer.class"]
@@ -86,12 +86,12 @@ fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires()
     }
     assert!(!told.contains("running") && !told.contains("cannot tell"), "{told}");
 
-    let new = start("restore-files-unknown", 1, &store_in(of_release_0_4.path()), &["log.retention.ms=60000"]);
+    let new = start("restore-files-unknown", 1, &bucket_in(of_release_0_4.path()), &["log.retention.ms=60000"]);
     let told = cli(&new, "cluster restore --yes").assert_ok("restore").stdout();
     assert!(told.contains("To keep all records, retention.ms=-1 will be set on topic history"), "{told}");
     assert_kept(&new, "history");
 
-    let new = start("restore-files-expired", 1, &store_in(expired.path()), &[]);
+    let new = start("restore-files-expired", 1, &bucket_in(expired.path()), &[]);
     let unconfirmed = cli(&new, "cluster restore");
     assert!(
         !unconfirmed.ok() && unconfirmed.stdout().contains("of topic history once the hold ends"),
@@ -105,8 +105,8 @@ fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires()
 #[test]
 fn a_restore_names_missing_objects_before_it_changes_anything() {
     let bucket = tempfile::tempdir().unwrap();
-    let store = store_in(bucket.path());
-    let lost = start("restore-damage", 1, &store, &[]);
+    let location = bucket_in(bucket.path());
+    let lost = start("restore-damage", 1, &location, &[]);
     let [no_manifest, no_segment, _] = ["a-no-manifest", "b-no-segment", "whole"].map(|name| {
         lost.create_topic(name, 1, 1, &TIERED);
         produce(&lost, name, 0..100);
@@ -118,7 +118,7 @@ fn a_restore_names_missing_objects_before_it_changes_anything() {
     lost.kill(1);
     objects_of(bucket.path(), &no_manifest, "manifest").iter().try_for_each(fs::remove_file).unwrap();
 
-    let (new, before) = (start("restore-damage-new", 1, &store, &[]), files_in(bucket.path()));
+    let (new, before) = (start("restore-damage-new", 1, &location, &[]), files_in(bucket.path()));
     assert_refused(&new, "cluster restore --yes", "--allow-damage");
     assert!(synced.contains("1 object of topic b-no-segment is missing"), "{synced}");
     let damage = json(&new, "cluster restore --dry-run")["damage"].clone();
@@ -139,7 +139,7 @@ fn a_restore_names_missing_objects_before_it_changes_anything() {
 #[test]
 fn expired_records_are_named_and_kept_although_their_manifest_is_lost() {
     let bucket = tempfile::tempdir().unwrap();
-    let lost = start("restore-unlisted", 1, &store_in(bucket.path()), &["log.retention.ms=-1"]);
+    let lost = start("restore-unlisted", 1, &bucket_in(bucket.path()), &["log.retention.ms=-1"]);
     lost.create_topic("history", 1, 1, &TIERED);
     produce_old_records(&lost, "history");
     json(&lost, "tier sync");
@@ -150,7 +150,7 @@ fn expired_records_are_named_and_kept_although_their_manifest_is_lost() {
     });
     objects_of(expired.path(), &topic, "manifest").iter().try_for_each(fs::remove_file).unwrap();
 
-    let new = start("restore-unlisted-new", 1, &store_in(expired.path()), &[]);
+    let new = start("restore-unlisted-new", 1, &bucket_in(expired.path()), &[]);
     let planned = json(&new, "cluster restore --dry-run");
     assert_eq!(planned["expired_bytes"], planned["remote_bytes"]);
     json(&new, "cluster restore --yes --allow-damage --keep-expired");

@@ -1,6 +1,6 @@
 //! Restores beside a cluster that goes on running: read-only ones, and those of single topics.
 
-use super::restore_checks::{files_in, objects_of, store_in};
+use super::restore_checks::{bucket_in, files_in, objects_of};
 use super::support::*;
 use crate::support::{Cluster, wait_for};
 use serde_json::json;
@@ -13,8 +13,8 @@ fn changes(cluster: &Cluster) -> [f64; 2] {
 #[test]
 fn a_read_only_restore_never_changes_the_bucket_and_an_ordinary_one_notices_the_owner() {
     let bucket = tempfile::tempdir().unwrap();
-    let store = store_in(bucket.path());
-    let production = start("drill-production", 1, &store, &[]);
+    let location = bucket_in(bucket.path());
+    let production = start("drill-production", 1, &location, &[]);
     for topic in ["orders", "expiring", "deleted"] {
         production.create_topic(topic, 1, 1, &TIERED);
         produce(&production, topic, 0..100);
@@ -23,7 +23,7 @@ fn a_read_only_restore_never_changes_the_bucket_and_an_ordinary_one_notices_the_
     let orders = json(&production, "topic describe orders");
     let manifest = objects_of(bucket.path(), &orders, "manifest").pop().unwrap();
 
-    let drill = start("drill", 1, &store, &["log.cleaner.backoff.ms=50"]);
+    let drill = start("drill", 1, &location, &["log.cleaner.backoff.ms=50"]);
     let unconfirmed = cli(&drill, "cluster restore");
     let told = unconfirmed.stdout();
     assert!(!unconfirmed.ok() && told.contains("is still running") && told.contains("--read-only"), "{told}");
@@ -66,7 +66,7 @@ fn a_read_only_restore_never_changes_the_bucket_and_an_ordinary_one_notices_the_
 #[test]
 fn a_single_topic_returns_under_a_new_name_and_outlives_its_source() {
     let bucket = tempfile::tempdir().unwrap();
-    let cluster = start("restore-topic", 1, &store_in(bucket.path()), &[]);
+    let cluster = start("restore-topic", 1, &bucket_in(bucket.path()), &[]);
     cluster.create_topic("orders", 2, 1, &TIERED);
     produce(&cluster, "orders", 0..200);
     json(&cluster, "tier sync");
@@ -117,7 +117,7 @@ fn a_single_topic_returns_under_a_new_name_and_outlives_its_source() {
 fn a_single_topic_restore_names_the_checkpoint_from_before_the_mistake() {
     let bucket = tempfile::tempdir().unwrap();
     let keep = ["highwater.tier.checkpoint.retention.ms=3600000"];
-    let cluster = start("restore-mistake", 1, &store_in(bucket.path()), &keep);
+    let cluster = start("restore-mistake", 1, &bucket_in(bucket.path()), &keep);
     for topic in ["purged", "deleted", "stopped"] {
         cluster.create_topic(topic, 1, 1, &TIERED);
         produce(&cluster, topic, 0..50);

@@ -1,6 +1,6 @@
 //! A restore never puts a group ahead of the output that it has written.
 
-use super::restore_checks::store_in;
+use super::restore_checks::bucket_in;
 use super::support::*;
 use crate::support::{Cluster, wait_for};
 use rdkafka::config::ClientConfig;
@@ -40,9 +40,9 @@ fn position(cluster: &Cluster, group: &str) -> u64 {
 #[test]
 fn an_exactly_once_job_that_runs_through_a_sync_loses_no_result() {
     let bucket = tempfile::tempdir().unwrap();
-    let store = store_in(bucket.path());
+    let location = bucket_in(bucket.path());
     let rarely = ["highwater.tier.upload.interval.ms=3600000", "highwater.tier.checkpoint.interval.ms=3600000"];
-    let lost = start("offsets-sync", 1, &store, &rarely);
+    let lost = start("offsets-sync", 1, &location, &rarely);
     lost.create_topic("input", 1, 1, &TIERED);
     lost.create_topic("output", 1, 1, &["remote.storage.enable=true", "remote.copy.lag.ms=3600000"]);
     produce(&lost, "input", 0..INPUTS);
@@ -57,7 +57,7 @@ fn an_exactly_once_job_that_runs_through_a_sync_loses_no_result() {
     synced.assert_ok("tier sync");
     lost.kill(1);
 
-    let new = start("offsets-sync-new", 1, &store, &[]);
+    let new = start("offsets-sync-new", 1, &location, &[]);
     let told = cli(&new, "cluster restore --yes").assert_ok("restore").stdout();
     let (results, next) = (consume(&new, "output --from-beginning"), position(&new, "job"));
     assert!(
@@ -73,8 +73,8 @@ fn an_exactly_once_job_that_runs_through_a_sync_loses_no_result() {
 #[test]
 fn a_periodic_checkpoint_has_only_offsets_whose_output_is_uploaded() {
     let bucket = tempfile::tempdir().unwrap();
-    let store = store_in(bucket.path());
-    let lost = start("offsets-periodic", 1, &store, &["highwater.tier.checkpoint.retention.ms=3600000"]);
+    let location = bucket_in(bucket.path());
+    let lost = start("offsets-periodic", 1, &location, &["highwater.tier.checkpoint.retention.ms=3600000"]);
     lost.create_topic("input", 1, 1, &TIERED);
     lost.create_topic("output", 1, 1, &["remote.storage.enable=true", "remote.copy.lag.ms=3600000"]);
     produce(&lost, "input", 0..100);
@@ -99,9 +99,9 @@ fn a_periodic_checkpoint_has_only_offsets_whose_output_is_uploaded() {
     }
     lost.kill(1);
 
-    let newest = start("offsets-periodic-newest", 1, &store, &[]);
+    let newest = start("offsets-periodic-newest", 1, &location, &[]);
     let restored_newest = cli(&newest, "cluster restore --yes --read-only --newest-offsets");
-    let new = start("offsets-periodic-new", 1, &store, &[]);
+    let new = start("offsets-periodic-new", 1, &location, &[]);
     let told = cli(&new, "cluster restore --yes").assert_ok("restore").stdout();
     assert_eq!(consume(&new, "output --from-beginning"), Vec::from_iter(0..40));
     assert_eq!([position(&new, "job"), position(&new, "late")], [40, 0]);
@@ -117,8 +117,8 @@ fn a_periodic_checkpoint_has_only_offsets_whose_output_is_uploaded() {
 fn the_purge_of_a_job_enters_the_backup_only_with_its_results() {
     for (is_synced, jobs, results) in [(false, 50, 0), (true, 0, 50)] {
         let bucket = tempfile::tempdir().unwrap();
-        let store = store_in(bucket.path());
-        let lost = start(&format!("offsets-purge-{is_synced}"), 1, &store, &[]);
+        let location = bucket_in(bucket.path());
+        let lost = start(&format!("offsets-purge-{is_synced}"), 1, &location, &[]);
         lost.create_topic("input", 1, 1, &TIERED);
         lost.create_topic("output", 1, 1, &["remote.storage.enable=true", "remote.copy.lag.ms=3600000"]);
         let commit = |offset: u64| {
@@ -142,7 +142,7 @@ fn the_purge_of_a_job_enters_the_backup_only_with_its_results() {
         }
         lost.kill(1);
 
-        let new = start(&format!("offsets-purge-{is_synced}-new"), 1, &store, &[]);
+        let new = start(&format!("offsets-purge-{is_synced}-new"), 1, &location, &[]);
         cli(&new, "cluster restore --yes").assert_ok("restore");
         let reads = ["input --from-beginning", "input --group job", "output --from-beginning"];
         assert_eq!(reads.map(|arguments| consume(&new, arguments).len()), [jobs, jobs, results]);

@@ -4,7 +4,7 @@ use super::proxy::Proxy;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::{have, metrics, run, wait_for};
-use highwater::platform::store::{Location, Store, StoreSettings};
+use highwater::platform::bucket::{BucketClient, BucketSettings, Location};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -66,8 +66,8 @@ impl S3Server {
     }
 
     /// Runs `work` with a client that bypasses the proxy.
-    pub fn with_store<T>(&self, work: impl AsyncFnOnce(&Store) -> T) -> T {
-        let settings = StoreSettings {
+    pub fn with_client<T>(&self, work: impl AsyncFnOnce(&BucketClient) -> T) -> T {
+        let settings = BucketSettings {
             location: Location::parse(URL).expect("a URL"),
             endpoint: format!("http://{}", self.address),
             region: String::new(),
@@ -78,12 +78,12 @@ impl S3Server {
             timeout: Duration::from_secs(60),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime.block_on(work(&Store::open(&settings).expect("a client")))
+        runtime.block_on(work(&BucketClient::open(&settings).expect("a client")))
     }
 
     /// Returns the names of the objects below a directory.
     pub fn objects(&self, directory: &str) -> Vec<String> {
-        let listing = self.with_store(async |store| store.list(directory, None).await).expect("a listing");
+        let listing = self.with_client(async |client| client.list(directory, None).await).expect("a listing");
         listing.into_iter().map(|object| object.name).collect()
     }
 }

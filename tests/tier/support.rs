@@ -22,9 +22,9 @@ pub const SHORT_INTERVALS: [&str; 8] = [
 ];
 
 /// Later settings replace earlier ones.
-pub fn start(name: &str, nodes: u16, store: &[String], more: &[&str]) -> Cluster {
-    let store: Vec<&str> = store.iter().map(String::as_str).collect();
-    Cluster::start(name, nodes, &[&SHORT_INTERVALS[..], &store, more].concat())
+pub fn start(name: &str, nodes: u16, location: &[String], more: &[&str]) -> Cluster {
+    let location: Vec<&str> = location.iter().map(String::as_str).collect();
+    Cluster::start(name, nodes, &[&SHORT_INTERVALS[..], &location, more].concat())
 }
 
 /// Runs a command whose words have no blanks, through node 1.

@@ -5,7 +5,7 @@ use super::definition::ConfigError;
 use super::given::BrokerConfigs;
 use super::key::Key;
 use super::secret::Secret;
-use highwater_platform::store::{Cloud, Location, S3Settings, StoreSettings};
+use highwater_platform::bucket::{BucketSettings, Cloud, Location, S3Settings};
 use std::time::Duration;
 
 /// A full segment stays out of the bucket until its leader looks, so Kafka's default of 30 s is too long.
@@ -26,14 +26,14 @@ configs! {
     CHECKPOINT_INTERVAL_MS: i64 = define("highwater.tier.checkpoint.interval.ms", "60000", at_least(100));
     /// How long a checkpoint is kept after the next one was written. Deleted records leave the bucket after this time.
     CHECKPOINT_RETENTION_MS: i64 = define("highwater.tier.checkpoint.retention.ms", "900000", at_least(0));
-    /// Whether each write to S3 carries its SHA-256, which buckets with Object Lock demand. Turn it off for a store
+    /// Whether each write to S3 carries its SHA-256, which buckets with Object Lock demand. Turn it off for a service
     /// that refuses the header.
     CHECKSUM_ENABLE: bool = define("highwater.tier.checksum.enable", "true", BOOLEAN);
     /// The JSON file of a service account of GCS.
     CREDENTIALS_FILE: String = define("highwater.tier.credentials.file", "", TEXT);
     /// A long random text that encrypts users and other secrets in checkpoints. Without it they are left out.
     ENCRYPTION_KEY: String = define("highwater.tier.encryption.key", "", SECRET);
-    /// The http or https address of a store that is not the cloud's own, such as MinIO.
+    /// The http or https address of a service that is not the cloud's own, such as MinIO.
     ENDPOINT: String = define("highwater.tier.endpoint", "", TEXT);
     /// Whether a node without keys may log in at highwater.tier.endpoint with the cloud's environment variables, or the
     /// role of its pod or machine. That endpoint then sees these credentials.
@@ -43,7 +43,7 @@ configs! {
     KMS_KEY_ID: String = define("highwater.tier.kms.key.id", "", TEXT);
     /// The region of an S3 bucket. Without one, us-east-1 is assumed.
     REGION: String = define("highwater.tier.region", "", TEXT);
-    /// Time for one request to the store, with its retries.
+    /// Time for one request to the bucket, with its retries.
     REQUEST_TIMEOUT_MS: i64 = define("highwater.tier.request.timeout.ms", "60000", int(100, 3_600_000));
     /// The secret access key of S3, or the account key of Azure.
     SECRET_ACCESS_KEY: String = define("highwater.tier.secret.access.key", "", SECRET);
@@ -77,7 +77,7 @@ configs! {
 /// The settings of tiered storage that a node was started with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TierConfig {
-    pub store: StoreSettings,
+    pub bucket: BucketSettings,
     pub encryption_key: Option<Secret>,
     pub upload_interval: Duration,
     pub task_interval: Duration,
@@ -115,7 +115,7 @@ impl TierConfig {
     pub fn with_location(location: Location, given: &BrokerConfigs) -> TierConfig {
         let millis = |key: Key<i64>| Duration::from_millis(given.get(key).clamp(1, TIME_MS_MAX).unsigned_abs());
         TierConfig {
-            store: StoreSettings {
+            bucket: BucketSettings {
                 location,
                 endpoint: given.get(ENDPOINT),
                 region: given.get(REGION),
@@ -147,8 +147,8 @@ impl TierConfig {
         if self.encryption_key.as_ref().is_some_and(|key| key.text().chars().count() < ENCRYPTION_KEY_CHARS_MIN) {
             return Err(format!("{ENCRYPTION_KEY} needs at least {ENCRYPTION_KEY_CHARS_MIN} characters"));
         }
-        let StoreSettings { location, endpoint, region, key_id, secret_key, credentials_file, s3, .. } = &self.store;
-        let is_s3 = matches!(location, Location::Bucket { cloud: Cloud::S3, .. });
+        let BucketSettings { location, endpoint, region, key_id, secret_key, credentials_file, s3, .. } = &self.bucket;
+        let is_s3 = matches!(location, Location::Cloud { cloud: Cloud::S3, .. });
         for (name, value) in [(KMS_KEY_ID, &s3.kms_key_id), (SESSION_TOKEN, &s3.session_token)] {
             if !is_s3 && !value.is_empty() {
                 return Err(format!("{name} works only with an s3:// bucket; remove it"));
@@ -160,7 +160,7 @@ impl TierConfig {
         if !s3.session_token.is_empty() && secret_key.is_empty() {
             return Err(format!("{SESSION_TOKEN} needs {ACCESS_KEY_ID} and {SECRET_ACCESS_KEY}"));
         }
-        let Location::Bucket { cloud, .. } = location else { return Ok(()) };
+        let Location::Cloud { cloud, .. } = location else { return Ok(()) };
         // The clients put these values into URLs and headers, and panic if they do not fit there.
         let is_plain = |text: &str, signs: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || signs.contains(c));
         let is_address = endpoint.parse::<ureq::http::Uri>().is_ok_and(|uri| {

@@ -13,6 +13,7 @@
 
 pub mod address;
 pub mod backoff;
+pub mod bucket;
 pub mod bugs;
 pub mod clock;
 pub mod disk;
@@ -28,7 +29,6 @@ pub mod random;
 pub mod service_manager;
 pub mod simulated;
 pub mod stop;
-pub mod store;
 pub mod threads;
 pub mod tls;
 pub mod told_addresses;

@@ -13,7 +13,7 @@ pub use without_signer::MskSigner;
 
 #[cfg(feature = "cloud-stores")]
 mod signer {
-    use crate::store::Failure;
+    use crate::bucket::Failure;
     use crate::{clock, threads};
     use aws_credential_types::Credentials;
     use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};

@@ -1,7 +1,6 @@
 //! Determines the replicas of new partitions: those that the client asks for, or those that the controller places.
 
 use super::placement::{self, Load};
-use super::tiers::TierDefaults;
 use highwater_config::general::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -9,6 +8,7 @@ use highwater_metadata::command::{MetadataError, NewPartitions};
 use highwater_metadata::group_partition::has_fixed_partitions;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{IntentError, PartitionsIntent, TopicIntent};
+use highwater_tier::configs::TierDefaults;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions that one request may create for one topic. Their assignments must fit into one command.

@@ -3,7 +3,6 @@
 use super::client_metrics::check_subscription;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::schedules;
-use super::tiers::{self, TierDefaults};
 use highwater_config::bounded::SessionKeys;
 use highwater_config::broker::BrokerConfigs;
 use highwater_config::coordinator::CONFIGURED_GROUPS_MAX;
@@ -20,6 +19,7 @@ use highwater_metadata::needed_features;
 use highwater_security::sasl::logins;
 use highwater_security::tls::algorithms;
 use highwater_telemetry::limits;
+use highwater_tier::configs::{TierDefaults, check_configs};
 
 /// Returns the cluster-wide configs of this node's file for which the cluster has no value yet.
 pub(crate) fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
@@ -166,7 +166,7 @@ fn check_lags(image: &Image, change: &ConfigChange) -> Result<(), IntentError> {
 fn check_tiering(image: &Image, given: &BrokerConfigs, change: &ConfigChange) -> Result<(), IntentError> {
     let is_concerned = change.set.keys().any(|name| name.starts_with("remote.") || name.contains("retention."));
     let (ConfigResource::Topic(topic), true) = (&change.resource, is_concerned) else { return Ok(()) };
-    tiers::check_configs(image, TierDefaults::of(given), topic, own_after(image, change))
+    check_configs(image, TierDefaults::of(given), topic, own_after(image, change))
 }
 
 /// Checks that a group's session timeout and heartbeat interval fit each other, if the change sets or deletes one of

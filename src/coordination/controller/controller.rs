@@ -15,8 +15,9 @@ use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};
 use super::replica_states::{ReplicaState, ReplicaStates};
 use super::shared_barrier::SharedBarrier;
+use super::tier;
 use super::voters::{VoterChanges, warn_of_remaining_vote};
-use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, tiers, topics, unclean};
+use super::{access, configs, groups, isr_change, mirrors, moves, producer_ids, topics, unclean};
 use futures::future::join_all;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -147,7 +148,7 @@ impl Controller {
                 let plan = self.with_loads(&image, |loads, seed| topics::grow(&image, loads, seed, topics, false));
                 self.commit_topics(&image, mirrors::grow_topics(plan)).await
             }
-            Intent::CommitTier { broker, changes } => self.commit_results(&image, tiers::plan(broker, changes)).await,
+            Intent::CommitTier { broker, changes } => self.commit_results(&image, tier::plan(broker, changes)).await,
             Intent::ReportDisks(report) => {
                 let (index, answer) = self.propose(Command::from(change::Kind::Disks(report.into()))).await?;
                 Ok((index, one_result(answer)))

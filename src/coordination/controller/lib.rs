@@ -34,8 +34,8 @@
 //! `fitness` tells `election` of brokers that should not lead, because of their disks or their crashes. `slow_brokers`
 //! finds those that are far slower than their peers, which also leave the ISRs.
 //!
-//! `balance` evens out the brokers in the background, with the same moves as an operator's. `bucket` writes the
-//! checkpoints of tiered storage, and deletes its garbage. `upgrade` raises the feature level, once `releases` finds
+//! `balance` evens out the brokers in the background, with the same moves as an operator's. `backup` writes the
+//! checkpoints, and deletes the bucket's garbage. `upgrade` raises the feature level, once `releases` finds
 //! every node upgraded. `recovery` plans the way out of a lost majority; it runs on a survivor, without a controller.
 //! It shares `adoption` with the restore, and after both `hold` keeps the cluster from deleting.
 
@@ -44,8 +44,8 @@
 mod access;
 pub mod adoption;
 mod assignments;
+pub mod backup;
 pub mod balance;
-pub mod bucket;
 mod capacity;
 mod client_metrics;
 mod configs;
@@ -73,7 +73,7 @@ pub mod replica_states;
 mod schedules;
 mod shared_barrier;
 mod slow_brokers;
-mod tiers;
+mod tier;
 pub mod topics;
 mod unclean;
 mod upgrade;

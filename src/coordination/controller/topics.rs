@@ -4,7 +4,6 @@ use super::assignments::{self, TopicDefaults, count_of};
 use super::placement::{self, Load};
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, PARTS_BYTES_MAX, Packer, Plan, TOPICS_PER_COMMAND_MAX, TooLarge};
 use super::schedules::{self, NewTargets};
-use super::tiers;
 use highwater_config::topic;
 use highwater_ids::*;
 use highwater_metadata::command::{Command, MetadataError, NewTopic};
@@ -12,6 +11,7 @@ use highwater_metadata::group_partition::has_fixed_partitions;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{IntentError, PartitionsIntent, TopicIntent, TopicOutcome};
 use highwater_metadata::topic_names::{SimilarNames, check_name};
+use highwater_tier::configs::check_configs;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Partitions that one request may create over all its topics.
@@ -38,7 +38,7 @@ pub(crate) fn create(
             let placed = check_new(image, &mut intent, &mut names, &mut similar_names)
                 .and_then(|()| {
                     let own = |name: &str| intent.configs.get(name).map(String::as_str);
-                    tiers::check_configs(image, defaults.tier, &intent.name, own)
+                    check_configs(image, defaults.tier, &intent.name, own)
                 })
                 .and_then(|()| {
                     assignments::of_new_topic(image, defaults, loads, seed.wrapping_add(number as u64), &intent)
@@ -174,8 +174,11 @@ mod tests {
     use super::super::testing::{image_with, topic};
     use super::*;
 
-    const DEFAULTS: TopicDefaults =
-        TopicDefaults { partitions: 4, replication_factor: None, tier: tiers::TierDefaults::WITHOUT_BUCKET };
+    const DEFAULTS: TopicDefaults = TopicDefaults {
+        partitions: 4,
+        replication_factor: None,
+        tier: highwater_tier::configs::TierDefaults::WITHOUT_BUCKET,
+    };
 
     fn intent(name: &str, partitions: i32, replication_factor: i16) -> TopicIntent {
         TopicIntent { name: name.into(), partitions, replication_factor, assignments: None, configs: BTreeMap::new() }

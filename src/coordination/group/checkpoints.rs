@@ -1,10 +1,10 @@
 //! Reads a checkpoint once for all offsets partitions that are loaded at the same time.
 
-use highwater_platform::store::StoreErrorKind;
-use highwater_tier::bucket::Bucket;
-use highwater_tier::checkpoint::error::CheckpointError;
-use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::checkpoint::storage;
+use highwater_platform::bucket::RequestErrorKind;
+use highwater_tier::backup::checkpoint::error::CheckpointError;
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::bucket::handle::Bucket;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use tokio::sync::OnceCell;
@@ -32,7 +32,7 @@ impl CheckpointReader {
         };
         match shared.get_or_init(|| async { storage::read(&self.bucket, number).await.map(Arc::new) }).await.clone() {
             Err(CheckpointError::Damaged(_)) => Ok(None),
-            Err(CheckpointError::Store(error)) if error.kind == StoreErrorKind::NotFound => Ok(None),
+            Err(CheckpointError::Request(error)) if error.kind == RequestErrorKind::NotFound => Ok(None),
             read => read.map(Some),
         }
     }

@@ -24,7 +24,7 @@ use highwater_metadata::quorum::Quorum;
 use highwater_platform::random;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_telemetry::limits;
-use highwater_tier::bucket::Bucket;
+use highwater_tier::bucket::handle::Bucket;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};

@@ -9,7 +9,7 @@ use highwater_log::config::LogConfig;
 use highwater_metadata::image::Image;
 use highwater_platform::simulated;
 use highwater_platform::tls::connector::Connector;
-use highwater_tier::bucket::Bucket;
+use highwater_tier::bucket::handle::Bucket;
 use std::time::Duration;
 
 /// Settings that hold for all replicas of this node.

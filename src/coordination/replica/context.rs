@@ -15,8 +15,8 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::brokers::Broker;
 use highwater_metadata::levels::{Feature, Level};
 use highwater_platform::clock;
-use highwater_tier::fetches::RemoteFetches;
-use highwater_tier::remote::Remote;
+use highwater_tier::read::fetches::TierFetches;
+use highwater_tier::transfers::Transfers;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,8 +45,8 @@ pub(super) struct ReplicaContext {
     /// Limits how fast this node sends records to throttled replicas of other nodes.
     pub send_limit: Mutex<TokenBucket>,
     /// Both are `None` on a node without a bucket.
-    pub remote: Option<Arc<Remote>>,
-    pub remote_fetches: Option<Arc<RemoteFetches>>,
+    pub transfers: Option<Arc<Transfers>>,
+    pub tier_fetches: Option<Arc<TierFetches>>,
     /// The brokers that the controller has found slow.
     pub slow_brokers: ArcSwap<Vec<BrokerId>>,
     /// The followers' timings that ticks have collected from the partitions. Bound: the registered brokers.
@@ -77,11 +77,11 @@ impl ReplicaContext {
         flusher: impl Into<FlusherSet>,
         image: Arc<Image>,
     ) -> Arc<ReplicaContext> {
-        let (remote, flusher) = (config.bucket.clone().map(Remote::new), flusher.into());
+        let (transfers, flusher) = (config.bucket.clone().map(Transfers::new), flusher.into());
         Arc::new(ReplicaContext {
             cut_turns: DiskTurns::new(CUTS_AT_ONCE, flusher.count()),
-            remote_fetches: remote.as_deref().map(RemoteFetches::new),
-            remote,
+            tier_fetches: transfers.as_deref().map(TierFetches::new),
+            transfers,
             broker,
             config,
             flusher,
@@ -128,25 +128,8 @@ impl ReplicaContext {
         self.is_caught_up(&image) && self.config.bucket.as_ref().is_some_and(|one| one.check_writable(&image).is_ok())
     }
 
-    /// Returns whether an empty follower may leave records to the bucket although its leader has them. A probe that is
-    /// still under way does not forbid that, or every new node would copy whole logs.
     pub(crate) fn may_skip_to_tiered_end(&self) -> bool {
-        use highwater_tier::bucket::BucketError::{
-            Foreign, LeftByRecovery, Lost, NoNewCheckpoint, OlderCopy, OtherStore, StaleData,
-        };
-        let checked = self.config.bucket.as_ref().map(|bucket| bucket.check_writable(&self.image.load()));
-        checked.is_some_and(|checked| {
-            !matches!(
-                checked,
-                Err(Lost(_)
-                    | StaleData
-                    | LeftByRecovery
-                    | Foreign(_)
-                    | OtherStore(_)
-                    | OlderCopy { .. }
-                    | NoNewCheckpoint(_))
-            )
-        })
+        self.config.bucket.as_ref().is_some_and(|bucket| bucket.may_skip_to_tiered_end(&self.image.load()))
     }
 
     pub(crate) fn note_fetch(&self, broker: BrokerId, now: Instant) {

@@ -26,7 +26,7 @@
 //! | `fork_reports` | the task that tells where a log went on after an unclean election |
 //! | `canary/` | this broker's test of itself, and whether it is fit to lead |
 //! | `slow/` | the signs of slow brokers: late followers, and this process's own pauses |
-//! | `tiering/` | uploads, retention and compaction of tiered partitions |
+//! | `tier/` | performs the uploads, retention and compaction of tiered partitions |
 //! | `deletion` | deletes records on request, and waits for the replicas |
 //! | `disk_turns` | how many jobs of one kind may wait for each disk |
 //! | `replay` | reads a whole internal partition for its coordinator |
@@ -68,7 +68,7 @@ pub mod status;
 pub mod survey;
 pub mod testing;
 pub mod throttle;
-mod tiering;
+mod tier;
 mod truncation;
 mod upkeep;
 pub mod view;

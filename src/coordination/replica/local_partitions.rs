@@ -12,9 +12,9 @@ use super::proposals::send_proposals;
 use super::reconcile::Reconciler;
 use super::registry::{LeadershipListener, PartitionRegistry};
 use super::survey::{self, LogUse, SurveyedLogs};
-use super::tiering;
 use super::upkeep;
 use super::{folder_moves, folder_watch, fork_reports, idle_producers, recovery_points};
+use crate::tier;
 use futures::future::BoxFuture;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
@@ -26,7 +26,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::{clock, threads};
-use highwater_tier::remote::Remote;
+use highwater_tier::transfers::Transfers;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,7 +118,7 @@ impl LocalPartitions {
         tasks.spawn(idle_producers::forget(registry.clone()));
         tasks.spawn(recovery_points::store(registry.clone()));
         tasks.spawn(compaction::compact(registry.clone()));
-        tasks.spawn(tiering::driver::run(registry.clone()));
+        tasks.spawn(tier::driver::run(registry.clone()));
         tasks.spawn(integrity::watch_over(registry.node.clone(), registry.controller.clone(), integrity_events));
         tasks.spawn(integrity::scrub(registry.clone()));
         tasks.spawn(canary::tasks::run(registry.clone()));
@@ -156,8 +156,8 @@ impl LocalPartitions {
     }
 
     /// Returns the cache and the counters of tiered storage, if this node has a bucket.
-    pub fn remote(&self) -> Option<&Arc<Remote>> {
-        self.registry.node.remote.as_ref()
+    pub fn transfers(&self) -> Option<&Arc<Transfers>> {
+        self.registry.node.transfers.as_ref()
     }
 
     pub fn folders(&self) -> &FolderSet {

@@ -11,7 +11,6 @@
 
 use self::ends::LogEnds;
 use self::state::actions::PendingActions;
-use self::state::tier::visible_start;
 use self::state::{PartitionState, epoch_before};
 use self::suspicion::SuspectRange;
 use super::context::ReplicaContext;
@@ -25,6 +24,7 @@ use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::command::IsrProposal;
 use highwater_platform::threads::Condition;
 use highwater_telemetry::traffic::topics::TopicCounters;
+use highwater_tier::partition::visible_start;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -34,27 +34,6 @@ pub struct FollowerLag {
     pub time: Duration,
 }
 
-/// The tiering of one partition, as this replica knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TierStatus {
-    pub start: Offset,
-    pub local_start: Offset,
-    pub tiered_end: Offset,
-    pub local_bytes: u64,
-    pub remote_bytes: u64,
-    /// The bytes that are not uploaded yet.
-    pub pending_bytes: u64,
-    /// On a leader: since when stable records wait for their upload.
-    pub pending_since_ms: Option<i64>,
-    pub is_copy_disabled: bool,
-    /// The error of the last step, if it has failed.
-    pub problem: Option<String>,
-    /// The first offset on the disk. It is below the local start while compacted records wait to be dropped.
-    pub log_start: Offset,
-    /// The replica gets all records back from the bucket, and keeps them.
-    pub downloads: bool,
-}
-
 /// The role of a partition at one moment, to compare it before and after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RoleSnapshot {

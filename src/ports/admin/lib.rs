@@ -10,8 +10,8 @@
 //!         └→ /metrics ─→ metrics
 //! ```
 //!
-//! Each service has a module of its name, and one line in `server`. `access` has both `Users` and `Acls`. `backup` has the
-//! services `Tier` and `Hold`.
+//! Each service has a module of its name, and one line in `server`. `access` has both `Users` and `Acls`. `backup` has
+//! the calls of `Tier` that make and restore backups.
 //!
 //! | services | get their facts from |
 //! |---|---|
@@ -25,8 +25,8 @@
 //! | `events` | the metadata log |
 //!
 //! A new method needs its proto file, its service, and a role in `gate/methods.rs`. If it names a topic, a group or a
-//! subject, it also needs its ACLs in `gate/twins.rs`. `hidden` takes hidden names out of responses, and `routing` checks
-//! who may send a group's records to a dead-letter topic.
+//! subject, it also needs its ACLs in `gate/twins.rs`. `hidden` takes hidden names out of responses, and `routing`
+//! checks who may send a group's records to a dead-letter topic.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 
@@ -46,6 +46,7 @@ mod explanation;
 pub mod gate;
 mod groups;
 mod hidden;
+mod hold;
 mod logins;
 mod losses;
 mod messages;
@@ -64,6 +65,7 @@ mod schedules;
 mod schemas;
 pub mod server;
 mod stop_check;
+mod tier;
 mod topics;
 mod traffic;
 mod transactions;

@@ -9,15 +9,14 @@ mod queues;
 mod replicas;
 mod requests;
 mod schemas;
-mod tiering;
 mod top;
 
 use self::counts::{ByReason, Counts, Totals};
 use self::top::TopTraffic;
 use super::brokers::liveness;
-use crate::context::local_tier::LocalTier;
 use crate::context::parts::{AdminParts, TransactionParts};
 use crate::doctor::examiner::Examiner;
+use crate::tier::local::LocalTier;
 use highwater_config::coordinator::LAG_METRICS_MAX;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::counts::Gauges;
@@ -77,8 +76,8 @@ impl Metrics {
         let (page, image) = (Page::default(), self.parts.image());
         let in_cluster = ClusterTotals::of(&image);
         write_node(&page, &self.parts.local_partitions);
-        if let Some(remote) = self.parts.local_partitions.remote() {
-            tiering::write(&page, remote);
+        if let Some(transfers) = self.parts.local_partitions.transfers() {
+            crate::tier::metrics::write(&page, transfers);
         }
         page.set(&names::ACL_DENIALS, highwater_security::acl::denials::total());
         self.parts.tls.write_metrics(&page);

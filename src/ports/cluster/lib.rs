@@ -26,7 +26,7 @@
 
 mod admission;
 mod agreement;
-mod bucket_peers;
+mod backup;
 pub mod channel;
 pub mod clocks;
 pub mod confirmation;

@@ -7,7 +7,7 @@ use highwater_config::node::ListenerConfig;
 use highwater_ids::*;
 use highwater_log::error::FolderError;
 use highwater_metadata::quorum::error::StartError;
-use highwater_platform::store::StoreError;
+use highwater_platform::bucket::RequestError;
 use highwater_platform::tls::error::TlsError;
 use std::io;
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Bucket(#[from] RequestError),
     #[error(transparent)]
     Logins(ConfigError),
     #[error(transparent)]

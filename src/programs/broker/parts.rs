@@ -19,7 +19,7 @@ use highwater_platform::threads::runtime::SideRuntime;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_security::tls::node::{NodeTls, warn_of_open_ports};
 use highwater_telemetry::health::Health;
-use highwater_tier::bucket::Bucket;
+use highwater_tier::bucket::handle::Bucket;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

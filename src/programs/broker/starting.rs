@@ -26,7 +26,7 @@ use highwater_cluster::{clocks, formation, joining, refill, server, share_loads}
 use highwater_config::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT, ISOLATED_CLOSE};
 use highwater_config::node::ListenerConfig;
 use highwater_config::storage::{FLUSH_THREADS, JOURNAL_FLUSH_BYTES};
-use highwater_controller::bucket::keeper::Keeper;
+use highwater_controller::backup::keeper::Keeper;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::Timing;
 use highwater_group::coordinator::{Coordinator, CoordinatorParts};
@@ -56,7 +56,7 @@ use highwater_schedule::schedules::Schedules;
 use highwater_security::sasl;
 use highwater_security::sasl::logins::Logins;
 use highwater_share::manager::{ShareParts, Shares};
-use highwater_tier::probe;
+use highwater_tier::bucket::probe;
 use highwater_transaction::coordinator as transactions;
 use highwater_transaction::hanging::Hanging;
 use std::io;
@@ -352,7 +352,7 @@ impl StartedParts {
     /// Starts the probe of the bucket, and the work that this node does on it while it is the controller.
     fn start_bucket(&self, quorum: &Quorum, peers: Arc<ReplicaClient>) -> Option<Keeper> {
         let bucket = peers.local_replicas().bucket.get_or_init(|| self.bucket.clone()).clone()?;
-        bucket.store().spawn(probe::follow(bucket.clone(), quorum.clone(), self.control_stop.subscribe()));
+        bucket.client().spawn(probe::follow(bucket.clone(), quorum.clone(), self.control_stop.subscribe()));
         Some(Keeper::start(quorum.clone(), bucket, peers, self.control_stop.subscribe()))
     }
 

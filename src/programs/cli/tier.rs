@@ -102,7 +102,7 @@ async fn sync(wait: Duration, access: &ClusterAccess, format: Format) -> anyhow:
     followed.unwrap_or(Ok(()))?;
     let SyncTierResponse { partitions, partitions_done, waiting_for, checkpoint, warnings } = last;
     let Some(TierCheckpoint { number, time_ms }) = checkpoint else {
-        let reason = if waiting_for.is_empty() { "the store is slow; give a longer --wait" } else { &waiting_for };
+        let reason = if waiting_for.is_empty() { "the bucket is slow; give a longer --wait" } else { &waiting_for };
         bail!("the backup is not complete, with {partitions_done} of {partitions} partitions uploaded: {reason}");
     };
     if format == Format::Json {

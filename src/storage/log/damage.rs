@@ -28,6 +28,12 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// Returns where a read from `offset` up to `upper` must end, or `None` if the record there is damaged.
+    pub fn read_end(&self, offset: Offset, upper: Offset) -> Option<Offset> {
+        let lies_ahead = offset < self.from && !self.is_cut();
+        (!self.covers(offset)).then(|| if lies_ahead { upper.min(self.from) } else { upper })
+    }
+
     pub fn new(from: Offset, to: Offset, reason: String) -> Damage {
         Damage { from, to, reason, may_be_interrupted_write: false }
     }

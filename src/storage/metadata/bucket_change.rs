@@ -11,7 +11,8 @@ use uuid::Uuid;
 pub enum BucketChange {
     /// A new controller announces the id under which it writes the checkpoints after `newest_checkpoint`.
     Claim {
-        store_id: Uuid,
+        #[serde(rename = "store_id")]
+        bucket_id: Uuid,
         writer: Uuid,
         newest_checkpoint: u64,
     },
@@ -21,11 +22,13 @@ pub enum BucketChange {
     },
     /// An operator takes the bucket back, or moves a cluster without tiered records to another one.
     TakeOver {
-        store_id: Uuid,
+        #[serde(rename = "store_id")]
+        bucket_id: Uuid,
         newest_checkpoint: u64,
     },
     BeginRestore {
-        store_id: Uuid,
+        #[serde(rename = "store_id")]
+        bucket_id: Uuid,
         writer: Uuid,
     },
     /// Creates a topic with its first partitions, or adds the next ones. No client can write to a partition before it
@@ -34,7 +37,7 @@ pub enum BucketChange {
     FinishRestore {
         checkpoint: u64,
     },
-    /// As `RestorePartitions`, in a cluster that owns the bucket and runs. Known since 0.5.0.
+    /// As `RestorePartitions`, in a cluster that owns the bucket and runs.
     RestoreTopic(RestoredPartitions),
 }
 

@@ -6,7 +6,7 @@ use super::access::change::AccessChange;
 use super::bucket_change::BucketChange;
 use super::command::{Command, ConfigChange, ConfigResource};
 use super::group_change::{GroupChange, GroupHeader};
-use super::image::bucket::READ_ONLY_STORE;
+use super::image::bucket::READ_ONLY_BUCKET;
 use super::intent::Intent;
 use super::levels::Feature;
 use super::mirror_change::{LeaderReport, MirrorChange};
@@ -206,7 +206,7 @@ fn of_group_change(change: &GroupChange) -> Option<Feature> {
 
 fn of_bucket_change(change: &BucketChange) -> Option<Feature> {
     match change {
-        BucketChange::BeginRestore { store_id: READ_ONLY_STORE, .. } => Some(Feature::ReadOnlyRestore),
+        BucketChange::BeginRestore { bucket_id: READ_ONLY_BUCKET, .. } => Some(Feature::ReadOnlyRestore),
         BucketChange::RestorePartitions(restored) => newest([Some(Feature::Tiering), of_configs(&restored.configs)]),
         BucketChange::RestoreTopic(restored) => newest([Some(Feature::TopicRestore), of_configs(&restored.configs)]),
         BucketChange::Claim { .. }

@@ -12,8 +12,8 @@ use futures::future::{BoxFuture, Shared};
 use highwater_budget::{Lease, Pool};
 use highwater_ids::TopicPartition;
 use highwater_metadata::image::tiers::ObjectId;
+use highwater_platform::bucket::BucketClient;
 use highwater_platform::clock;
-use highwater_platform::store::Store;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
@@ -74,7 +74,7 @@ pub(crate) enum Lookup {
 }
 
 pub(crate) struct Cache {
-    store: Store,
+    client: BucketClient,
     pool: Arc<Pool>,
     /// The room that one reader needs. The cache has it under any pressure.
     bytes_min: u64,
@@ -104,13 +104,13 @@ struct Entry {
 }
 
 impl Cache {
-    pub(crate) fn new(store: Store, pool: &Arc<Pool>, bytes_min: u64) -> Arc<Cache> {
-        let cache = Arc::new(Cache { store, pool: pool.clone(), bytes_min, entries: Mutex::default() });
+    pub(crate) fn new(client: BucketClient, pool: &Arc<Pool>, bytes_min: u64) -> Arc<Cache> {
+        let cache = Arc::new(Cache { client, pool: pool.clone(), bytes_min, entries: Mutex::default() });
         pool.trim_with(&cache, |cache| _ = cache.entries.lock().evict_to(cache.bytes_max(), Claim::Overdue));
         cache
     }
 
-    /// The other half of the pool is for the results of reads, and for the buffers of the store's client.
+    /// The other half of the pool is for the results of reads, and for the buffers of the bucket's client.
     fn bytes_max(&self) -> u64 {
         (self.pool.limit() as u64 / 2).max(self.bytes_min)
     }
@@ -150,7 +150,7 @@ impl Cache {
         }
         entries.bytes += reserved;
         let (cache, mut memory, download) = (self.clone(), self.pool.charge(bytes as usize), download());
-        let task = self.store.spawn(async move {
+        let task = self.client.spawn(async move {
             let outcome = download.await;
             let mut entries = cache.entries.lock();
             entries.loading.remove(&key);

@@ -1,11 +1,11 @@
 //! The reasons for which an object of a partition cannot be used.
 
-use highwater_platform::store::{StoreError, StoreErrorKind};
+use highwater_platform::bucket::{RequestError, RequestErrorKind};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TierError {
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Request(#[from] RequestError),
     #[error("the object {0} is missing in the bucket; run `highwater tier repair`")]
     Missing(String),
     #[error("the object {name} in the bucket cannot be used: {reason}; run `highwater tier repair --deep`")]
@@ -33,13 +33,13 @@ impl FormatError {
 
 impl TierError {
     /// Translates the error of a request for an object that a manifest leads to.
-    pub fn of_object(name: &str, error: StoreError) -> TierError {
+    pub(crate) fn of_object(name: &str, error: RequestError) -> TierError {
         match error.kind {
-            StoreErrorKind::NotFound => TierError::Missing(name.to_string()),
-            StoreErrorKind::WrongSize => {
+            RequestErrorKind::NotFound => TierError::Missing(name.to_string()),
+            RequestErrorKind::WrongSize => {
                 TierError::Damaged { name: name.to_string(), reason: FormatError::new("its size is wrong") }
             }
-            _ => TierError::Store(error),
+            _ => TierError::Request(error),
         }
     }
 
@@ -47,15 +47,15 @@ impl TierError {
         matches!(self, TierError::Missing(_))
     }
 
-    pub fn is_store_full(&self) -> bool {
-        matches!(self, TierError::Store(error) if error.kind == StoreErrorKind::Full)
+    pub fn is_bucket_full(&self) -> bool {
+        matches!(self, TierError::Request(error) if error.kind == RequestErrorKind::Full)
     }
 
     /// Returns the name of the object, if it is missing or damaged.
     pub fn damaged_object(&self) -> Option<&str> {
         match self {
             TierError::Missing(name) | TierError::Damaged { name, .. } => Some(name),
-            TierError::Store(_)
+            TierError::Request(_)
             | TierError::TimedOut
             | TierError::NotCached
             | TierError::NeedsMemory(_)

@@ -4,11 +4,11 @@ mod formats;
 mod lists;
 mod memory;
 
-use super::bucket::Bucket;
-use super::remote::{CachedObjects, Remote};
+use crate::bucket::handle::Bucket;
+use crate::transfers::{CachedObjects, Transfers};
 use highwater_budget::{Pool, Share};
 use highwater_ids::*;
-use highwater_platform::store::Store;
+use highwater_platform::bucket::BucketClient;
 use uuid::Uuid;
 
 fn partition() -> TopicPartition {
@@ -16,7 +16,7 @@ fn partition() -> TopicPartition {
 }
 
 /// Returns the objects of a partition as a broker with an empty cache sees them.
-fn objects(store: &Store, cache_bytes: u64) -> CachedObjects {
+fn objects(client: &BucketClient, cache_bytes: u64) -> CachedObjects {
     let pool = Pool::new(Share::TierCache, cache_bytes as usize);
-    Remote::with_pool(Bucket::for_tests_with(store.clone(), |_| {}), pool).of(partition())
+    Transfers::with_pool(Bucket::for_tests_with(client.clone(), |_| {}), pool).of(partition())
 }

@@ -9,8 +9,8 @@ use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 use highwater_records::batch;
 use highwater_replica::view::ReplicaView;
-use highwater_tier::name;
-use highwater_tier::segment::Trailer;
+use highwater_tier::objects::name;
+use highwater_tier::objects::segment::Trailer;
 use std::collections::BTreeSet;
 
 pub(super) fn check_rise(partition: &mut Partition, log: &PartitionLog, view: &ReplicaView, before: Offset) {

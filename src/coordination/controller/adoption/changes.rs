@@ -5,8 +5,8 @@ use highwater_config::dynamic::change_of;
 use highwater_metadata::access::acl::Acl;
 use highwater_metadata::access::change::AccessChange;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
-use highwater_tier::checkpoint::contents::{ConfigsByResource, Contents, Secrets};
-use highwater_tier::checkpoint::supplement;
+use highwater_tier::backup::checkpoint::contents::{ConfigsByResource, Contents, Secrets};
+use highwater_tier::backup::checkpoint::supplement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The facts of a checkpoint, or those that a checkpoint of the image would have.

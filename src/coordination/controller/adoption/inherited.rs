@@ -8,9 +8,9 @@ use highwater_ids::BrokerId;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::image::config_layers::{ConfigLayer, ConfigLayers};
 use highwater_metadata::image::configs::Configs;
-use highwater_metadata::image::tiers::TierSummary;
-use highwater_tier::checkpoint::contents::ConfigsByResource;
-use highwater_tier::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
+use highwater_tier::backup::checkpoint::contents::ConfigsByResource;
+use highwater_tier::backup::checkpoint::supplement::{self, FILE_ONLY_CONFIGS, SavedConfigs};
+use highwater_tier::partition::retention::Retention;
 use std::collections::BTreeMap;
 
 pub const RETENTION_MS: &str = topic::RETENTION_MS.name();
@@ -31,34 +31,6 @@ pub type TopicConfigs = BTreeMap<String, String>;
 pub struct ClusterConfigs {
     stored: Configs,
     files: BTreeMap<BrokerId, BrokerConfigs>,
-}
-
-/// The limits beyond which a topic's records are deleted. A negative one is no limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
-    pub ms: i64,
-    pub bytes: i64,
-}
-
-impl Retention {
-    /// Tells whether a leader deletes a segment that has this largest timestamp, and `bytes_behind` after it.
-    pub fn has_passed(self, newest_ms: i64, bytes_behind: u64, now_ms: i64) -> bool {
-        let is_old = self.ms >= 0 && now_ms.saturating_sub(newest_ms) > self.ms;
-        is_old || u64::try_from(self.bytes).is_ok_and(|max| bytes_behind >= max)
-    }
-
-    /// Returns the bytes that the summary alone shows to be expired: all, those of the oldest segment, or none.
-    pub fn certainly_expired_bytes(self, stored: TierSummary, now_ms: i64) -> u64 {
-        let Some(oldest) = stored.oldest else { return 0 };
-        if self.has_passed(stored.newest_ms, 0, now_ms) {
-            stored.bytes
-        } else if self.has_passed(oldest.newest_ms, stored.bytes.saturating_sub(oldest.bytes), now_ms) {
-            // Expired records may follow a segment that compaction has emptied.
-            oldest.bytes.max(1)
-        } else {
-            0
-        }
-    }
 }
 
 impl ClusterConfigs {

@@ -13,8 +13,8 @@ use highwater_metadata::levels::{FINALIZE_COMMAND, Feature};
 use highwater_security::acl::filter::AclFilter;
 use highwater_security::sasl::rules::configs_in_force;
 use highwater_text::words::listed;
-use highwater_tier::checkpoint::contents::Contents;
-use highwater_tier::checkpoint::supplement::{self, LOGIN_CONFIGS, SavedConfigs};
+use highwater_tier::backup::checkpoint::contents::Contents;
+use highwater_tier::backup::checkpoint::supplement::{self, LOGIN_CONFIGS, SavedConfigs};
 use std::collections::BTreeSet;
 
 /// Removes the roles and the settings for logins if the image's level cannot store them. Returns a warning.
@@ -136,7 +136,7 @@ mod tests {
     use highwater_admin_api::access::sentence;
     use highwater_ids::BrokerId;
     use highwater_metadata::levels::LEVEL_FEATURE;
-    use highwater_tier::checkpoint::format::Checkpoint;
+    use highwater_tier::backup::checkpoint::format::Checkpoint;
 
     /// Adopts a role and a denial. The claim is a cluster config of the checkpoint, or in the file of the new broker.
     fn adoption(way: WayBack, level: i16, is_claim_saved: bool) -> Adoption {

@@ -11,5 +11,4 @@ mod changes;
 pub mod inherited;
 pub mod local_state;
 pub(crate) mod logins;
-pub(crate) mod partitions;
 pub mod plan;

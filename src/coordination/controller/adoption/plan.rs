@@ -11,10 +11,10 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::configs::Configs;
 use highwater_platform::clock;
 use highwater_text::words::named;
-use highwater_tier::checkpoint::contents::{ConfigsByResource, Contents, SavedTopic, Secrets};
-use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::checkpoint::offsets::GroupOffsets;
-use highwater_tier::checkpoint::supplement::SavedConfigs;
+use highwater_tier::backup::checkpoint::contents::{ConfigsByResource, Contents, SavedTopic, Secrets};
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::backup::checkpoint::offsets::GroupOffsets;
+use highwater_tier::backup::checkpoint::supplement::SavedConfigs;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

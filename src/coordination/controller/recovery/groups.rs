@@ -1,6 +1,5 @@
 //! Decides which coordinators take offsets from the checkpoint, and names the groups whose state is lost.
 
-use super::bucket::SavedState;
 use super::topics::placed;
 use crate::adoption::local_state;
 use highwater_config::broker::BrokerConfigs;
@@ -16,7 +15,8 @@ use highwater_metadata::internal_topic::InternalTopic;
 use highwater_proto::metadata::Recovery;
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_text::words::first_listed;
-use highwater_tier::checkpoint::offsets::SHARE_START;
+use highwater_tier::backup::checkpoint::offsets::SHARE_START;
+use highwater_tier::backup::recovery::SavedState;
 use highwater_wire::dead_letters::REDRIVE_GROUP_PREFIX;
 use std::collections::BTreeSet;
 use uuid::Uuid;

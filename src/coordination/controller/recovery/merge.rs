@@ -1,8 +1,6 @@
 //! Applies the plan of `adoption` to a survivor's image. The lost nodes may have gone on changing and uploading.
 
-use super::bucket::{BucketView, SavedState};
 use super::topics;
-use crate::adoption::partitions::with_raised_revision;
 use crate::adoption::plan::{self, Adoption, AdoptionFacts, WayBack};
 use highwater_ids::*;
 use highwater_metadata::access::change::AccessChange;
@@ -13,9 +11,11 @@ use highwater_metadata::levels::Feature;
 use highwater_metadata::needed_features::of_config;
 use highwater_text::times;
 use highwater_text::words::{counted, listed, named};
-use highwater_tier::checkpoint::contents::Contents;
-use highwater_tier::checkpoint::offsets::GroupOffsets;
-use highwater_tier::checkpoint::supplement::SavedConfigs;
+use highwater_tier::backup::checkpoint::contents::Contents;
+use highwater_tier::backup::checkpoint::offsets::GroupOffsets;
+use highwater_tier::backup::checkpoint::supplement::SavedConfigs;
+use highwater_tier::backup::recovery::{BucketView, SavedState};
+use highwater_tier::backup::restore::partitions::with_raised_revision;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -35,13 +35,13 @@ pub(super) fn merge(image: &mut Image, view: &BucketView, files: BrokerFiles) ->
                  `highwater tier claim` needs --accept-loss, and gives up their uploads."
             ));
         }
-        BucketView::Read { store_id, newest_number, saved } => {
+        BucketView::Read { bucket_id, newest_number, saved } => {
             if saved.as_ref().map_or(0, |saved| saved.number) < *newest_number {
                 warnings.push(format!("Checkpoint {newest_number} is damaged, so its changes cannot be adopted."));
             }
             warnings.extend(saved.as_ref().map(|saved| adopt(image, saved, files)).unwrap_or_default());
             let state = &mut image.tiers.bucket;
-            (state.ownership, state.store_id) = (Ownership::Owned, *store_id);
+            (state.ownership, state.bucket_id) = (Ownership::Owned, *bucket_id);
             state.accepted_checkpoint = state.accepted_checkpoint.max(*newest_number);
             state.inherited_checkpoint = state.accepted_checkpoint;
             image.tiers.partitions.clone().keys().for_each(|id| image.keep_tiered_start(*id));

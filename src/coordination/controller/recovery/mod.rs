@@ -2,11 +2,10 @@
 //!
 //! ```text
 //! the nodes' responses ─→ roster: the lost nodes, the survivors, and the newest metadata; or a refusal
-//! that metadata, and bucket: the newest checkpoint ─→ adoption ─→ merge, topics: the newest of both
+//! that metadata, and the newest checkpoint ─→ adoption ─→ merge, topics: the newest of both
 //!     ─→ verdict, for each partition ─→ results, groups: the offsets to adopt ─→ plan ─→ Image::recover
 //! ```
 
-pub mod bucket;
 mod groups;
 mod merge;
 pub mod plan;

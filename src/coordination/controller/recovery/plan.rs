@@ -1,6 +1,5 @@
 //! Makes the plan of a recovery from the newest metadata and the survivors' logs.
 
-use super::bucket::BucketView;
 use super::roster::Roster;
 use super::verdict::{SurvivingReplica, judge};
 use super::{groups, merge, results, topics};
@@ -20,7 +19,8 @@ use highwater_proto::cluster::{Examination, Member, ReplicaEnds};
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{Node, RecoveredPartition, RecoveredTopic, Recovery};
 use highwater_text::words::{counted, named};
-use highwater_tier::checkpoint::supplement::{self, SavedConfigs};
+use highwater_tier::backup::checkpoint::supplement::{self, SavedConfigs};
+use highwater_tier::backup::recovery::BucketView;
 use std::collections::BTreeMap;
 
 /// The facts that a plan rests on.

@@ -1,6 +1,5 @@
 //! Finds the topics that may lack results of the work which a checkpoint's offsets count as done.
 
-use super::bucket::SavedState;
 use highwater_ids::*;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
@@ -8,7 +7,8 @@ use highwater_metadata::image::topics::Topic;
 use highwater_proto::cluster::ReplicaEnds;
 use highwater_proto::metadata::recovered_partition::Verdict;
 use highwater_proto::metadata::{RecoveredPartition, Recovery};
-use highwater_tier::checkpoint::supplement::LogEnd;
+use highwater_tier::backup::checkpoint::supplement::LogEnd;
+use highwater_tier::backup::recovery::SavedState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the names of those topics. `log_on` returns the log of a partition on a survivor.

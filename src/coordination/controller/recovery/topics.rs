@@ -1,6 +1,5 @@
 //! Brings the topics and mirrors of a survivor's image in line with a checkpoint.
 
-use crate::adoption::partitions::{is_earlier, last_epoch};
 use highwater_config::topic::PROTECTED;
 use highwater_ids::*;
 use highwater_metadata::command::{Command, ConfigResource};
@@ -8,7 +7,8 @@ use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::mirrors::{MirrorState, Mirrors, Seal};
 use highwater_text::words::first_listed;
-use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
+use highwater_tier::backup::checkpoint::contents::{Contents, SavedTopic};
+use highwater_tier::backup::restore::partitions::{is_earlier, last_epoch};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::share_state::{from_steps, partition_of, unfolded};
 use highwater_platform::clock;
 use highwater_proto::metadata::Receipts;
-use highwater_tier::checkpoint::offsets::{PartitionOffset, SHARE_START, TopicOffsets};
+use highwater_tier::backup::checkpoint::offsets::{PartitionOffset, SHARE_START, TopicOffsets};
 use std::sync::Arc;
 
 /// The size from which a page takes no further offset.

@@ -6,7 +6,6 @@
 use super::Partition;
 use super::state::PartitionState;
 use super::state::actions::{AppendedRecords, PendingActions};
-use super::state::tier::visible_start;
 use crate::error::{MirrorRefusal, PartitionError};
 use crate::leader::pace::Pace;
 use crate::request::{AppendOutcome, TransactionGuard};
@@ -17,6 +16,7 @@ use highwater_log::partition::log::PartitionLog;
 use highwater_platform::bugs::{self, Bug};
 use highwater_platform::clock;
 use highwater_records::validate::ValidBatches;
+use highwater_tier::partition::visible_start;
 
 impl Partition {
     /// Appends as leader. `acks`: 0, 1 or −1 (all). Never awaits.

@@ -35,7 +35,9 @@ impl Partition {
             };
             if fill_start.is_none() {
                 following(&mut state.log, &state.role, epoch).ok()?;
-                if state.tiered().is_some_and(|(tier, copy)| tier.must_restart_to_follow(copy, &self.node)) {
+                if state.tiered().is_some_and(|(tier, copy)| {
+                    tier.must_restart_to_follow(copy, || self.node.may_skip_to_tiered_end())
+                }) {
                     actions.tier = true;
                     return None;
                 }

@@ -2,9 +2,9 @@
 
 use super::Partition;
 use super::state::PartitionState;
-use crate::tiering::steps::HeadCopy;
 use highwater_ids::*;
 use highwater_log::partition::compaction::prepend::Prefix;
+use highwater_tier::partition::steps::HeadCopy;
 use std::io;
 
 impl Partition {

@@ -2,7 +2,6 @@
 
 use super::Partition;
 use super::read::reader::unreadable;
-use super::state::tier::visible_start;
 use super::tier_read::{BucketPart, BucketSearch};
 use crate::error::PartitionError;
 use crate::request::{FoundOffset, OffsetSpec};
@@ -10,6 +9,7 @@ use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::history::{Continuity, Position};
 use highwater_metadata::levels::Feature;
+use highwater_tier::partition::visible_start;
 
 impl Partition {
     /// Returns the timestamp of the newest records, if it can be read. May read from the disk.

@@ -5,8 +5,7 @@ use super::mirror::cut_uncopied_tail;
 use super::state::PartitionState;
 use super::state::actions::PendingActions;
 use super::state::mirror::MirrorRules;
-use super::state::tier::TierState;
-use crate::config::{log_config, while_tiering_ends};
+use crate::config::{log_config, untiered_log_config, while_tiering_ends};
 use crate::error::PartitionError;
 use crate::leader::isr::ProposalOutcome;
 use crate::leader::{Effects, LeaderState, LeadershipStart};
@@ -18,6 +17,7 @@ use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Partition as PartitionImage;
 use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
+use highwater_tier::partition::TierState;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -116,7 +116,7 @@ impl Partition {
         let ending = while_tiering_ends(config, image, self.id);
         let config = ending.as_ref().unwrap_or(config);
         self.update(|state, actions| {
-            state.tier = TierState::configured(state.tier.take(), config);
+            state.tier = TierState::configured(state.tier.take(), config.tiering, untiered_log_config(config));
             if let Some(rules) = &mut state.mirror {
                 rules.follow_state(image, self.id.topic);
             }

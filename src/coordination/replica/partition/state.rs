@@ -7,9 +7,9 @@ use self::integrity::{Integrity, Step, fill_start};
 use self::mirror::MirrorRules;
 use self::refusals::Refusals;
 use self::role::Role;
-use self::tier::{LocalCopy, TierState, visible_start};
 use self::watermarks::Watermarks;
 use super::repair::Repair;
+use crate::config::untiered_log_config;
 use crate::error::PartitionError;
 use crate::gauges::GaugeFlags;
 use crate::leader::LeaderState;
@@ -18,6 +18,7 @@ use highwater_config::topic::TopicConfig;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::Image;
+use highwater_tier::partition::{LocalCopy, TierState, visible_start};
 use std::fmt::Debug;
 
 pub(crate) mod actions;
@@ -27,7 +28,6 @@ pub(crate) mod mirror;
 pub(crate) mod parked;
 pub(crate) mod refusals;
 pub(crate) mod role;
-pub(crate) mod tier;
 pub(crate) mod watermarks;
 
 /// [`PartitionState::assert_consistent`] has the invariants between the parts.
@@ -61,7 +61,7 @@ impl PartitionState {
             flushing: Flushing::new(config.durability),
             integrity: Integrity::default(),
             refusals: Refusals::default(),
-            tier: TierState::configured(None, config),
+            tier: TierState::configured(None, config.tiering, untiered_log_config(config)),
             mirror: None,
             compared_epochs: (LeaderEpoch::NONE, LeaderEpoch::NONE),
             refused: false,
@@ -123,14 +123,30 @@ impl PartitionState {
 
     /// Returns `None` unless the partition is tiered and still hosted here.
     pub(crate) fn tiered(&mut self) -> Option<(&mut TierState, LocalCopy<'_>)> {
-        let (tier, log, high_watermark) = (self.tier.as_deref_mut()?, self.log.as_ref()?, self.watermarks.high());
-        Some((tier, LocalCopy { log, role: &self.role, integrity: &self.integrity, high_watermark }))
+        let (tier, log, role) = (self.tier.as_deref_mut()?, self.log.as_ref()?, &self.role);
+        let copy = LocalCopy {
+            log,
+            high_watermark: self.watermarks.high(),
+            epoch: role.epoch(),
+            elected: role.hint().leader,
+            leader: role.leader().map(|leader| leader as _),
+            is_in_sync: role.is_in_sync(),
+            unclean_epoch: role.unclean_epoch(),
+            has_missed_unclean_election: role.is_unclean_since(log),
+            leader_first_start: role.leader_log().map(|known| known.first_start),
+            is_alone: self.integrity.is_alone(),
+        };
+        Some((tier, copy))
     }
 
     /// Shows a tiered partition its entry in the image, and whether it is a mirror.
     pub(crate) fn show_tier(&mut self, image: &Image, id: TopicPartition, actions: &mut PendingActions) {
         let is_mirror = self.is_read_only_mirror();
-        self.tier.iter_mut().for_each(|tier| tier.show(image, id, is_mirror, actions));
+        if let Some(tier) = &mut self.tier {
+            // A deletion of records may wait for the entry's start.
+            actions.follower_start |= tier.show(image, id, is_mirror);
+            actions.tier = true;
+        }
     }
 
     /// Brings the partition's share in the gauges up to date. Called after each change of its role, ISR or damage.

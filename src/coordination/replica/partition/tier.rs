@@ -1,22 +1,22 @@
-//! The calls of a tiered partition. `state/tier` decides, and this file changes the log as it says.
+//! The calls of a tiered partition. `tier/partition.rs` decides, and this file changes the log as it says.
 
 use super::Partition;
 use super::state::PartitionState;
-use super::state::tier::disks::Disks;
-use super::state::tier::{LocalCopy, TierState, common_end};
 use crate::context::NodePeers;
 use crate::error::FollowError;
-use crate::status::TierStatus;
-use crate::tiering::steps::{BucketStep, Circumstances, CopyStep, DisksStep, LocalStep};
-use crate::tiering::upload;
+use crate::leader::LeaderState;
 use highwater_ids::*;
 use highwater_log::error::ReadError;
 use highwater_log::partition::compaction::prepend::{Prefix, PrefixWriter};
-use highwater_log::partition::tiering::DetachedProducers;
+use highwater_log::partition::tier::DetachedProducers;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
-use highwater_tier::segment::NewSegment;
-use highwater_tier::state::EndState;
+use highwater_tier::objects::segment::NewSegment;
+use highwater_tier::objects::state::EndState;
+use highwater_tier::partition::disks::Disks;
+use highwater_tier::partition::steps::{BucketStep, Circumstances, CopyStep, DisksStep, LocalStep};
+use highwater_tier::partition::{Leading, LocalCopy, TierState, TierStatus, common_end};
+use highwater_tier::write::upload;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Partition {
     }
 
     pub(crate) fn next_copy_step(&self, now_ms: i64) -> Option<CopyStep> {
-        self.with_tier(|tier, copy| tier.next_copy_step(copy, &self.node, now_ms))?
+        self.with_tier(|tier, copy| tier.next_copy_step(copy, || self.node.trusts_bucket(), now_ms))?
     }
 
     pub(crate) fn next_bucket_step(&self, circumstances: Circumstances<'_>) -> Option<BucketStep> {
@@ -95,13 +95,13 @@ impl Partition {
 
     /// Returns the error of a leader's last step. Unlike [`Partition::tier_status`], this never reads the disk.
     pub fn tier_failure(&self) -> Option<String> {
-        self.with_tier(|tier, copy| tier.status(copy).problem.filter(|_| copy.role.is_leader()))?
+        self.with_tier(|tier, copy| tier.status(copy).problem.filter(|_| copy.leader.is_some()))?
     }
 
     /// Returns the error of tiered storage that keeps this elected replica from leading.
     pub fn tier_outage(&self) -> Option<String> {
         self.with_tier(|tier, copy| {
-            let waits = !copy.role.is_leader() && copy.role.hint().leader == Some(self.node.broker);
+            let waits = copy.leader.is_none() && copy.elected == Some(self.node.broker);
             tier.problem.as_ref().filter(|_| waits).cloned()
         })?
     }
@@ -115,7 +115,7 @@ impl Partition {
     pub fn held_offsets(&self) -> Vec<Range<Offset>> {
         let image = self.node.image.load();
         let held = self.with_tier(|tier, copy| {
-            if !copy.role.is_leader() && copy.role.hint().leader == Some(self.node.broker) {
+            if copy.leader.is_none() && copy.elected == Some(self.node.broker) {
                 return tier.held_by_elected(copy, &image, self.id);
             }
             tier.held_offsets(copy, common_end(&image, self.id, copy))
@@ -256,7 +256,7 @@ impl Partition {
         self.while_truncating(|state, actions| {
             let (Some(tier), Some(log)) = (&mut state.tier, &mut state.log) else { return Ok(false) };
             let (from, to, offset) = (log.log_start(), log.log_end(), entry.covered_end());
-            if !tier.confirm_restart(offset, &self.node) || !state.role.follows_in(epoch) {
+            if !tier.confirm_restart(offset, || self.node.may_skip_to_tiered_end()) || !state.role.follows_in(epoch) {
                 return Ok(false);
             }
             let restarted = log.restart_with(offset, producers);
@@ -274,5 +274,19 @@ impl Partition {
             }
             Ok(true)
         })
+    }
+}
+
+impl Leading for LeaderState {
+    fn epoch(&self) -> LeaderEpoch {
+        self.epoch()
+    }
+
+    fn knows_high_watermark(&self) -> bool {
+        self.knows_high_watermark()
+    }
+
+    fn follower_start(&self, broker: BrokerId) -> Option<Offset> {
+        self.followers().find(|one| one.broker == broker && one.end.is_some()).map(|one| one.log_start)
     }
 }

@@ -1,15 +1,15 @@
 //! Reads and searches below the local start. Only the leader serves them, so one broker caches a partition's chunks.
 
 use super::state::PartitionState;
-use super::state::tier::visible_start;
 use crate::context::ReplicaContext;
 use crate::error::PartitionError;
 use crate::request::{FoundOffset, OffsetSpec, ReadRequest};
 use highwater_ids::*;
 use highwater_log::partition::reader::Chunk;
 use highwater_tier::error::TierError;
-use highwater_tier::fetches::RemoteFetches;
-use highwater_tier::read::{ReadLimits, RemoteLog};
+use highwater_tier::partition::visible_start;
+use highwater_tier::read::fetches::TierFetches;
+use highwater_tier::read::log::{ReadLimits, TieredLog};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const LAG_WAIT: Duration = Duration::from_millis(500);
 
 /// The part of a partition that only the bucket has.
 pub(super) struct BucketPart {
-    log: RemoteLog,
-    fetches: Arc<RemoteFetches>,
+    log: TieredLog,
+    fetches: Arc<TierFetches>,
 }
 
 /// A search by time that goes on in the bucket.
@@ -46,9 +46,9 @@ impl BucketPart {
         let Some(stored) = tier.readable(log).and_then(|entry| entry.stored).filter(|_| !offsets.is_empty()) else {
             return Ok(None);
         };
-        let fetches = node.remote_fetches.clone().ok_or_else(|| unreadable(TierError::NoBucket))?;
-        let remote = node.remote.as_ref().ok_or_else(|| unreadable(TierError::NoBucket))?;
-        Ok(Some(BucketPart { log: RemoteLog { objects: remote.of(id), stored, offsets }, fetches }))
+        let fetches = node.tier_fetches.clone().ok_or_else(|| unreadable(TierError::NoBucket))?;
+        let transfers = node.transfers.as_ref().ok_or_else(|| unreadable(TierError::NoBucket))?;
+        Ok(Some(BucketPart { log: TieredLog { objects: transfers.of(id), stored, offsets }, fetches }))
     }
 
     /// Reads from the bucket. With `wake`, a read that needs a download returns no records, and calls it at the end of
@@ -64,7 +64,7 @@ impl BucketPart {
         if let Some(wake) = wake {
             return self.fetches.read(&self.log, offset, limits, wake).map_err(unreadable);
         }
-        let read = |log: RemoteLog| async move { log.read(offset, max_bytes).await };
+        let read = |log: TieredLog| async move { log.read(offset, max_bytes).await };
         let batches = self.fetches.wait_for(self.log.clone(), BLOCKING_WAIT, read).map_err(unreadable)?;
         Ok(batches.fit(limits))
     }
@@ -74,7 +74,7 @@ impl BucketPart {
         if offset >= self.log.offsets.end {
             return Ok(None);
         }
-        // The caller asks for many partitions, and must not wait for a failing store each time.
+        // The caller asks for many partitions, and must not wait for a failing bucket each time.
         if self.fetches.has_failed_lately() {
             return Err(unreadable(TierError::TimedOut));
         }
@@ -101,7 +101,7 @@ impl BucketSearch {
 }
 
 async fn search(
-    log: RemoteLog,
+    log: TieredLog,
     spec: OffsetSpec,
     local: Option<FoundOffset>,
     upper: Offset,

@@ -1,17 +1,14 @@
 //! Takes a bucket from another cluster for a restore.
 
-use super::cluster::TierCluster;
-use super::source::Source;
 use crate::context::progress::refused;
-use highwater_controller::bucket::writer::contact;
-use highwater_ids::RaftIndex;
+use crate::tier::cluster::TierCluster;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::intent::Intent;
 use highwater_platform::random;
-use highwater_tier::checkpoint::format::{Checkpoint, Header};
-use highwater_tier::checkpoint::storage;
-use highwater_tier::checkpoint::supplement::Supplement;
-use highwater_tier::probe;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::backup::draft::contact;
+use highwater_tier::backup::restore::source::Source;
+use highwater_tier::bucket::probe;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -23,22 +20,12 @@ pub(crate) async fn submit(cluster: &TierCluster, change: BucketChange) -> Resul
 /// stops. Another writer may be faster, so the caller must read the newest checkpoint again.
 pub(crate) async fn for_restore(cluster: &TierCluster, source: &Source) -> Result<(), Status> {
     let (bucket, writer) = (cluster.local.bucket()?, random::uuid());
-    let store_id = match probe::read(bucket.store()).await.map_err(refused)? {
+    let bucket_id = match probe::read(bucket.client()).await.map_err(refused)? {
         Some(id) => id,
-        None => probe::replace(bucket.store(), random::uuid()).await.map_err(refused)?,
+        None => probe::replace(bucket.client(), random::uuid()).await.map_err(refused)?,
     };
-    submit(cluster, BucketChange::BeginRestore { store_id, writer }).await?;
-    let owner = cluster.parts.image().cluster_id;
-    let header = Header { owner, writer, index: RaftIndex(0), ..source.checkpoint.header };
-    let supplement = Some(Supplement {
-        owner: contact(&cluster.parts.quorum, bucket),
-        restored_from: Some(source.number),
-        next_schema_id: source.first_schema_id(),
-        untiered_ends: None,
-        mirrors: None,
-        forks: Vec::new(),
-        ..source.checkpoint.supplement.clone().unwrap_or_default()
-    });
-    let claim = Arc::new(Checkpoint { header, supplement, ..Checkpoint::clone(&source.checkpoint) });
+    submit(cluster, BucketChange::BeginRestore { bucket_id, writer }).await?;
+    let claim =
+        Arc::new(source.as_claim(cluster.parts.image().cluster_id, writer, contact(&cluster.parts.quorum, bucket)));
     storage::create(bucket, source.highest_number() + 1, claim).await.map(drop).map_err(refused)
 }

@@ -1,7 +1,6 @@
 //! Rebuilds a checkpoint in this cluster. Every step may be repeated, so a second call completes an interrupted
 //! one.
 
-mod letters;
 pub(crate) mod offsets;
 mod owner;
 pub(crate) mod plan;
@@ -13,14 +12,12 @@ use self::owner::OwnerState;
 use self::plan::Plan;
 use self::schemas::SavedSchemas;
 use super::claim;
-use super::cluster::TierCluster;
-use super::source::Source;
 use crate::context::progress::{Progress, refused};
-use highwater_controller::bucket::restore::{self, RestoreRefusal};
+use crate::tier::cluster::TierCluster;
+use highwater_controller::backup::restore;
 use highwater_controller::producer_ids;
 use highwater_metadata::bucket_change::BucketChange;
-use highwater_metadata::image::Image;
-use highwater_metadata::image::bucket::{Ownership, READ_ONLY_COMPLETE, READ_ONLY_STORE};
+use highwater_metadata::image::bucket::{Ownership, READ_ONLY_BUCKET, READ_ONLY_COMPLETE};
 use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::intent::{Intent, IntentAnswer};
 use highwater_metadata::levels::Feature;
@@ -28,9 +25,13 @@ use highwater_metadata::mirror_change::MirrorChange;
 use highwater_platform::clock;
 use highwater_proto::admin::{RestoreRequest, RestoreResponse, RestoreSummary};
 use highwater_text::words::{counted, named};
-use highwater_tier::bucket::{Bucket, BucketError};
-use highwater_tier::checkpoint::contents::{Contents, Secrets};
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::contents::Secrets;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::backup::restore::error::RestoreRefusal;
+use highwater_tier::backup::restore::letters;
+use highwater_tier::backup::restore::offsets::{capped_offsets, use_newest_offsets};
+use highwater_tier::backup::restore::source::Source;
+use highwater_tier::bucket::handle::Bucket;
 use std::time::Duration;
 use tonic::Status;
 use uuid::Uuid;
@@ -84,27 +85,32 @@ async fn prepare(
     progress: &Progress<RestoreResponse>,
 ) -> Result<Option<Prepared>, Status> {
     let bucket = cluster.local.bucket()?;
-    let source = Source::read(bucket, &cluster.parts.image(), request.checkpoint).await?;
+    let source = Source::read(bucket, &cluster.parts.image(), request.checkpoint).await.map_err(refusal)?;
     wait_for_first_look(cluster).await;
     let mut contents = source.checkpoint.contents.clone();
     if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
-        restore::use_newest_offsets(&mut contents, &supplement.newest_offsets);
+        use_newest_offsets(&mut contents, &supplement.newest_offsets);
     }
     let lost_letters = letters::set_back(&mut contents, source.checkpoint.supplement.as_ref(), request.newest_offsets);
     let secrets = open_secrets(bucket, &source, request).await;
     let plan = Plan::of(cluster, &source.checkpoint, contents, secrets.as_ref().ok(), request, progress).await?;
     let schemas = SavedSchemas::read(bucket, &source).await?;
-    if (plan.findings.damaged_objects > 0 || schemas.damage.is_some()) && !source.is_kept(bucket).await? {
+    if (plan.findings.damaged_objects > 0 || schemas.damage.is_some())
+        && !source.is_kept(bucket).await.map_err(refused)?
+    {
         return Ok(None);
     }
 
     let image = cluster.parts.image();
-    let allowed = check_cluster(&image, &source, &plan.contents, request)
+    let allowed = source
+        .check_cluster(&image, &plan.contents, request.read_only, request.newest_known_checkpoint)
+        .and_then(|()| restore::partitions(&plan.contents, &image, replicas_max(request)).map(drop))
+        .map_err(refused)
         .and_then(|()| secrets.as_ref().map(drop).map_err(Status::clone))
         .and_then(|()| plan.check_damage(request))
         .and(schemas.check(&image, request).await);
     let secrets = secrets.unwrap_or_default();
-    let mut summary = summary::of_cluster(bucket.store().url(), &source, &plan, &secrets, &image, request);
+    let mut summary = summary::of_cluster(bucket.client().url(), &source, &plan, &secrets, &image, request);
     summary.warnings.extend(lost_letters);
     summary.schema_versions = schemas.state.version_count() as u64;
     summary.warnings.extend(schemas.damage.iter().map(|damage| format!("the schemas are lost, because {damage}")));
@@ -117,34 +123,11 @@ async fn prepare(
     Ok(Some(Prepared { source, plan, schemas, summary }))
 }
 
-/// Checks that this cluster can take the checkpoint.
-fn check_cluster(image: &Image, source: &Source, contents: &Contents, request: &RestoreRequest) -> Result<(), Status> {
-    let state = &image.tiers.bucket;
-    let has_begun = || contents.topics.iter().any(|topic| image.topic(topic.id).is_some());
-    match state.ownership {
-        Ownership::Unclaimed => return Err(refused(BucketError::Unclaimed)),
-        Ownership::Foreign { .. } => {}
-        _ if !state.is_restoring() => return Err(refused(RestoreRefusal::NotNew)),
-        _ if state.is_read_only() != request.read_only => {
-            let how = if request.read_only { "without --read-only" } else { "with --read-only" };
-            return Err(refused(RestoreRefusal::BegunOtherwise(how.to_string())));
-        }
-        _ if !request.read_only && !source.is_ours(image) && has_begun() => {
-            return Err(refused(RestoreRefusal::Overtaken));
-        }
-        _ => {}
-    }
-    let is_unexpected = request.newest_known_checkpoint.is_some_and(|known| source.highest_number() > known);
-    if is_unexpected && source.newest.owner != image.cluster_id {
-        return Err(refused(format!(
-            "cluster {} has written another checkpoint meanwhile, so it is still running; stop it, or give --read-only",
-            source.newest.owner
-        )));
-    }
-    restore::partitions(contents, image, replicas_max(request)).map(drop).map_err(refused)
+pub(super) fn refusal(error: RestoreRefusal) -> Status {
+    if let RestoreRefusal::NotFound(text) = error { Status::not_found(text) } else { refused(error) }
 }
 
-fn replicas_max(request: &RestoreRequest) -> usize {
+pub(super) fn replicas_max(request: &RestoreRequest) -> usize {
     request.max_replicas.map_or(usize::MAX, |count| count as usize)
 }
 
@@ -155,7 +138,7 @@ async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest)
     if request.read_only {
         if !image.tiers.bucket.is_read_only() {
             let writer = Uuid::from_u64_pair(1, source.number);
-            claim::submit(cluster, BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer }).await?;
+            claim::submit(cluster, BucketChange::BeginRestore { bucket_id: READ_ONLY_BUCKET, writer }).await?;
             cluster.parts.current_image().await?;
         }
         return Ok(cluster.parts.image().tiers.bucket.read_only_checkpoint().filter(|begun| *begun == source.number));
@@ -165,7 +148,7 @@ async fn begin(cluster: &TierCluster, source: &Source, request: &RestoreRequest)
     }
     claim::for_restore(cluster, source).await?;
     cluster.parts.current_image().await?;
-    let claim = Source::newest(cluster.local.bucket()?).await?;
+    let claim = Source::newest(cluster.local.bucket()?).await.map_err(refused)?;
     let is_claimed = claim.is_ours(&cluster.parts.image()) && claim.checkpoint.contents == source.checkpoint.contents;
     Ok(is_claimed.then_some(claim.number))
 }
@@ -197,13 +180,13 @@ async fn rebuild(
     }
     summary.warnings.extend(restore_sets(cluster, &source).await?);
     let marked = source.checkpoint.supplement.as_ref().map(|it| it.marked_groups.clone()).unwrap_or_default();
-    let refusals = offsets::restore(cluster, restore::offsets(contents), marked, progress).await?;
+    let refusals = offsets::restore(cluster, capped_offsets(contents), marked, progress).await?;
     if let Some(reason) = refusals.values().next() {
         let groups = named("group", &Vec::from_iter(refusals.keys()));
         summary.warnings.push(format!("the offsets of {groups} were refused: {reason}"));
     }
     let finish = match request.read_only {
-        true => BucketChange::BeginRestore { store_id: READ_ONLY_STORE, writer: READ_ONLY_COMPLETE },
+        true => BucketChange::BeginRestore { bucket_id: READ_ONLY_BUCKET, writer: READ_ONLY_COMPLETE },
         false => BucketChange::FinishRestore { checkpoint },
     };
     claim::submit(cluster, finish).await?;

@@ -1,13 +1,9 @@
 //! Makes a backup of the running cluster: uploads every acknowledged record, and then writes a checkpoint.
 
-mod offsets;
-
-use self::offsets::WantedOffsets;
-use super::cluster::{NODE_CALL, TierCluster};
 use super::inspection;
-use super::source::Source;
-use super::status::tiered_topics;
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::{NODE_CALL, TierCluster};
+use crate::tier::status::tiered_topics;
 use highwater_ids::{BrokerId, LeaderEpoch};
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
@@ -15,8 +11,10 @@ use highwater_metadata::image::bucket::Ownership;
 use highwater_proto::admin::{SyncTierResponse, TierPartition, UploadRequest, UploadTarget};
 use highwater_proto::rpc;
 use highwater_text::words::named;
-use highwater_tier::bucket::Bucket;
-use highwater_tier::checkpoint::format::Checkpoint;
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::backup::restore::source::Source;
+use highwater_tier::backup::wanted::WantedOffsets;
+use highwater_tier::bucket::handle::Bucket;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
@@ -45,10 +43,10 @@ pub(crate) async fn run(
     let (mut not_copied, mut wanted) = (BTreeSet::new(), WantedOffsets::default());
     loop {
         let mut report = upload_and_write(&cluster, &mut not_copied, &progress).await?;
-        let source = Source::newest(bucket).await?;
+        let source = Source::newest(bucket).await.map_err(refused)?;
         if report.checkpoint.is_some_and(|written| source.number < written.number) {
             return Err(refused(
-                "the new checkpoint cannot be read back; check the store with `highwater tier verify`",
+                "the new checkpoint cannot be read back; check the bucket with `highwater tier verify`",
             ));
         }
         // A checkpoint has only offsets whose output is uploaded. If jobs have gone on during the uploads, the offsets
@@ -108,10 +106,10 @@ async fn damage_warning(bucket: &Bucket, mut source: Source) -> Result<Option<St
         if found.damaged_objects == 0 {
             return Ok(None);
         }
-        if source.is_kept(bucket).await? {
+        if source.is_kept(bucket).await.map_err(refused)? {
             return Ok(Some(format!("{}, so a restore would lack records; run `highwater tier verify`", found.loss())));
         }
-        source = Source::newest(bucket).await?;
+        source = Source::newest(bucket).await.map_err(refused)?;
     }
 }
 
@@ -183,17 +181,8 @@ fn warnings(image: &Image, checkpoint: &Checkpoint, not_copied: BTreeSet<String>
     if checkpoint.secrets.is_none() && checkpoint.contents.user_count > 0 {
         warnings.push("the checkpoint lacks the users, because highwater.tier.encryption.key is not set".to_string());
     }
-    match &checkpoint.supplement {
-        None => warnings.push(
-            "the controller runs release 0.4, so the checkpoint lacks the configs of the nodes' files, and its group \
-             offsets may be ahead of the uploaded output"
-                .to_string(),
-        ),
-        Some(supplement) if supplement.broker_configs.is_none() => warnings.push(
-            "the checkpoint lacks the configs of the nodes' files, because a broker does not respond or runs release 0.4"
-                .to_string(),
-        ),
-        Some(_) => {}
+    if checkpoint.supplement.as_ref().is_none_or(|supplement| supplement.broker_configs.is_none()) {
+        warnings.push("the checkpoint lacks the configs of the nodes' files, because a broker does not respond".into());
     }
     warnings
 }

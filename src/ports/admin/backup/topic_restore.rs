@@ -5,32 +5,31 @@
 //! ```
 
 mod history;
-mod letters;
 mod objects;
 mod readers;
 
-use super::cluster::TierCluster;
 use super::restore::plan::Plan;
 use super::restore::schemas::SavedSchemas;
-use super::restore::{offsets, serving, summary};
-use super::source::{self, Source};
+use super::restore::{offsets, refusal, replicas_max, serving, summary};
 use super::{claim, inspection};
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::TierCluster;
 use highwater_config::schedule;
-use highwater_controller::bucket::restore;
+use highwater_controller::backup::restore;
 use highwater_ids::TopicId;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::group_partition::is_internal;
-use highwater_metadata::image::Image;
 use highwater_metadata::image::hold::HoldPart;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::topic_names::{SimilarNames, check_name};
 use highwater_platform::{clock, random};
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
 use highwater_text::words::counted;
-use highwater_tier::bucket::Bucket;
-use highwater_tier::checkpoint::contents::{Contents, SavedTopic};
-use highwater_tier::checkpoint::hold::{self, FoundHold, Hold};
+use highwater_tier::backup::checkpoint::contents::{Contents, SavedTopic};
+use highwater_tier::backup::restore::hold::{self, Hold};
+use highwater_tier::backup::restore::letters;
+use highwater_tier::backup::restore::topic::{find_topic, resumable, saved_readers};
+use highwater_tier::bucket::handle::Bucket;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::Status;
@@ -58,10 +57,10 @@ pub(crate) async fn run(
     cluster.parts.proven_image().await?;
     let found = hold::find(bucket, name).await.map_err(refused)?;
     let begun = found.and_then(|found| resumable(found, &cluster.parts.image()));
-    let (source, saved) = find_topic(bucket, &request, begun).await?;
+    let (source, saved) = find_topic(bucket, &request.topic, request.checkpoint, begun).await.map_err(refusal)?;
     let contents = Contents { cluster: source.checkpoint.contents.cluster, topics: vec![saved], ..Contents::default() };
     let plan = Plan::of(&cluster, &source.checkpoint, contents, None, &request, &progress).await?;
-    let mut summary = summary::of_topic(bucket.store().url(), &source, &plan);
+    let mut summary = summary::of_topic(bucket.client().url(), &source, &plan);
 
     let saved = &plan.contents.topics[0];
     summary.warnings.extend(summary::stopped_uploads(&plan.contents.topics));
@@ -87,7 +86,7 @@ pub(crate) async fn run(
         topic.configs.extend(is_schedule.then(|| (schedule::PAUSED.name().to_string(), "true".to_string())));
         Contents { topics: vec![topic], ..Contents::default() }
     };
-    let replicas_max = request.max_replicas.map_or(usize::MAX, |count| count as usize);
+    let replicas_max = replicas_max(&request);
     let allowed =
         check(&cluster, &renamed(saved.clone()), replicas_max).await.and_then(|()| plan.check_damage(&request));
     if request.dry_run {
@@ -101,13 +100,12 @@ pub(crate) async fn run(
         None if hold.create(bucket, name).await.map_err(refused)? => {}
         None => return Err(refused(format!("another command has just begun to restore topic {name}"))),
     }
-    let mut groups = readers::saved_in(&source, &request.topic);
+    let mut groups = saved_readers(&source, &request.topic);
     // Further groups may have begun since the chosen checkpoint.
-    let unchosen = RestoreRequest { checkpoint: None, ..request.clone() };
     if request.checkpoint.is_some()
-        && let Ok((last, _)) = find_topic(bucket, &unchosen, None).await
+        && let Ok((last, _)) = find_topic(bucket, &request.topic, None, None).await
     {
-        groups.extend(readers::saved_in(&last, &request.topic));
+        groups.extend(saved_readers(&last, &request.topic));
     }
     logging::info!(checkpoint = source.number, from = %request.topic, to = %name, "restoring a topic");
     let (copied, unreadable) = tokio::select! {
@@ -145,48 +143,6 @@ pub(crate) async fn run(
     summary.holds_deletions &= cluster.parts.image().holds(HoldPart::Topic(hold.target));
     summary.restored = true;
     Ok(RestoreResponse { summary: Some(summary), ..RestoreResponse::default() })
-}
-
-/// Returns the hold of an earlier command, if its copies are certain to be there.
-fn resumable(found: FoundHold, image: &Image) -> Option<Hold> {
-    found.hold.filter(|hold| image.topic(hold.target).is_some() || (found.is_reliable && !hold.is_copied))
-}
-
-/// Returns the chosen checkpoint, or that of an interrupted command, or else the newest one that has the topic.
-async fn find_topic(
-    bucket: &Bucket,
-    request: &RestoreRequest,
-    begun: Option<Hold>,
-) -> Result<(Source, SavedTopic), Status> {
-    let (newest, name) = (Source::newest(bucket).await?, &request.topic);
-    let topic_in = |source: &Source| source.checkpoint.contents.topics.iter().find(|one| one.name == *name).cloned();
-    if let Some(begun) = begun.filter(|_| request.checkpoint.is_none())
-        && let Some(source) = newest.older(bucket, begun.checkpoint).await?
-        && let Some(topic) = topic_in(&source).filter(|topic| topic.id == begun.source)
-    {
-        return Ok((source, topic));
-    }
-    let kept = newest.listing.iter().rev().map(|kept| kept.number).filter(|number| *number <= newest.number);
-    let numbers: Vec<u64> = request.checkpoint.map_or_else(|| kept.collect(), |chosen| vec![chosen]);
-    for number in numbers {
-        let Some(source) = newest.older(bucket, number).await? else {
-            if request.checkpoint.is_some() {
-                return Err(source::not_kept(number));
-            }
-            break;
-        };
-        match topic_in(&source) {
-            Some(topic) if topic.has_tiered_records() => return Ok((source, topic)),
-            Some(_) if request.checkpoint.is_some() => {
-                return Err(refused(format!("checkpoint {number} has no records of topic {name}")));
-            }
-            _ => {}
-        }
-    }
-    Err(Status::not_found(match request.checkpoint {
-        Some(number) => format!("checkpoint {number} has no topic {name}"),
-        None => format!("no kept checkpoint has records of topic {name}"),
-    }))
 }
 
 /// Checks that this cluster can create the one topic of `contents`.

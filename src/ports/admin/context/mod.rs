@@ -1,7 +1,7 @@
 //! The surroundings of every admin service: the parts of this node, the controller, and the other nodes.
 //!
 //! ```text
-//! a service ─┬→ parts ─┬→ this node ─→ views, local_tier, log_folders: its state as messages
+//! a service ─┬→ parts ─┬→ this node ─→ views, log_folders: its state as messages
 //!            │         ├→ the controller: intents ─→ errors: refusals as gRPC statuses
 //!            │         └→ nodes: the admin ports of other nodes, one or many at once ─→ raw_codec
 //!            ├→ progress: the stream of a long call
@@ -10,7 +10,6 @@
 
 pub(crate) mod audit_notes;
 pub(crate) mod errors;
-pub(crate) mod local_tier;
 pub(crate) mod log_folders;
 pub mod nodes;
 pub mod parts;

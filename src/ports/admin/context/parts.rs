@@ -4,7 +4,7 @@ use crate::context::errors;
 use crate::context::nodes::Nodes;
 use highwater_client_metrics::collector::Collector;
 use highwater_config::node::NodeConfig;
-use highwater_controller::bucket::keeper::Keeper;
+use highwater_controller::backup::keeper::Keeper;
 use highwater_controller::replica_states::ReplicaStates;
 use highwater_group::coordinator::Coordinator;
 use highwater_ids::BrokerId;

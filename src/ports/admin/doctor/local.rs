@@ -1,10 +1,10 @@
 //! Gathers the facts that only this node knows.
 
 use super::stalls::StallWatch;
-use crate::context::local_tier::LocalTier;
 use crate::context::log_folders;
 use crate::context::parts::{AdminParts, LocalShares, LocalTransactions};
 use crate::context::views;
+use crate::tier::local::LocalTier;
 use highwater_config::limits::MAX_CONNECTIONS;
 use highwater_config::node::NodeConfig;
 use highwater_config::storage::CANARY_INTERVAL;

@@ -1,8 +1,8 @@
 //! Finds the changes that delete a last copy: a mirror whose source may lack its records, or records in the bucket.
 
 use super::inquiry::Inquiry;
-use crate::backup::service::TierService;
 use crate::mirrors::service::MirrorsService;
+use crate::tier::service::TierService;
 use highwater_admin_api::losses;
 use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::levels::Feature;

@@ -2,11 +2,11 @@
 
 use super::inquiry::{Inquiry, concealed};
 use super::{access, copies, queues, records};
-use crate::backup::service::TierService;
 use crate::context::audit_notes::NotedLosses;
 use crate::context::errors::Reply;
 use crate::context::parts::AdminParts;
 use crate::mirrors::service::MirrorsService;
+use crate::tier::service::TierService;
 use futures::future::BoxFuture;
 use highwater_admin_api::caller_acls::CallerAcls;
 use highwater_metadata::losses::{self, LOSSES_WAIT, LossFinder, LossyChange};

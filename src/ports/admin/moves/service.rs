@@ -3,8 +3,6 @@
 use super::removal::Removal;
 use super::survey::Survey;
 use super::topic;
-use crate::backup::leaving;
-use crate::backup::service::TierService;
 use crate::brokers::BrokersService;
 use crate::cluster::ClusterService;
 use crate::context::errors::{self, Reply};
@@ -13,6 +11,8 @@ use crate::context::progress::{self, Progress, ProgressStream};
 use crate::doctor::examiner::Examiner;
 use crate::quorum::QuorumService;
 use crate::reassignments;
+use crate::tier::leaving;
+use crate::tier::service::TierService;
 use highwater_admin_api::caller_acls::CallerAcls;
 use highwater_ids::BrokerId;
 use highwater_metadata::command::MetadataError;

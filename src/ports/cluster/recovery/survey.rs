@@ -3,7 +3,6 @@
 use super::recoverer::Recoverer;
 use futures::future::{join_all, try_join_all};
 use highwater_client::peers;
-use highwater_controller::recovery::bucket::BucketView;
 use highwater_controller::recovery::plan::{PlanFacts, recovered_level};
 use highwater_controller::recovery::roster::{Response, Roster};
 use highwater_ids::TopicId;
@@ -15,6 +14,7 @@ use highwater_proto::cluster::{
     Examination, ExamineRequest, LogPosition, Member, ReplicaEnds, TopicReplicas, VoterSet,
 };
 use highwater_replica::partition::ends::LogEnds;
+use highwater_tier::backup::recovery::BucketView;
 use highwater_wire::grpc_error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -74,22 +74,6 @@ impl Restore {
         self.new_name.as_deref().or(self.topic.as_deref())
     }
 
-    /// Refuses the options that a node of release 0.4 would ignore, and warns of the checks that it lacks.
-    fn allow_for_old_node(&self, planned: &mut RestoreSummary) -> anyhow::Result<()> {
-        let has_new_options =
-            self.read_only || self.topic.is_some() || self.allow_damage || self.keep_expired || self.newest_offsets;
-        ensure!(
-            !has_new_options,
-            "nothing was restored: the node runs release 0.4, which lacks these options; upgrade it"
-        );
-        planned.warnings.push(
-            "the node runs release 0.4, which checks neither the objects nor whether the old cluster runs. Its own \
-             log.retention.ms may delete the restored records; upgrade it first"
-                .to_string(),
-        );
-        Ok(())
-    }
-
     /// Asks the operator, and binds `request` to the plan that they have seen.
     fn confirm(&self, planned: &RestoreSummary, request: &mut RestoreRequest) -> anyhow::Result<()> {
         let mut word = "restore";
@@ -112,9 +96,6 @@ impl Restore {
         let subject = self.target().map_or(counted(restored.topics, "topic"), |target| format!("topic {target}"));
         let mode = if self.read_only { " read-only" } else { "" };
         match restored.damaged_objects {
-            0 if !restored.is_checked => {
-                format!("restored {subject}; run `highwater tier verify` before clients connect")
-            }
             0 => format!("restored {subject}{mode}; clients may connect now"),
             count => {
                 let remedy = match self.target() {
@@ -132,10 +113,9 @@ impl Restore {
 
 pub(crate) async fn run(restore: Restore, access: &ClusterAccess, format: Format) -> anyhow::Result<()> {
     let mut client = access.tier().await?;
-    let mut planned = call(&mut client, restore.request(), format).await?;
-    if !planned.is_checked {
-        restore.allow_for_old_node(&mut planned)?;
-    }
+    let planned = call(&mut client, restore.request(), format).await?;
+    // Such a node would ignore options such as --read-only.
+    ensure!(planned.is_checked, "nothing was restored: the node is too old to check a restore; upgrade it");
     match format {
         Format::Json if restore.dry_run => output::json(&to_json(&planned, &restore))?,
         Format::Json => describe(&planned, &restore).iter().for_each(|line| output::note(line)),

@@ -58,7 +58,7 @@ pub(crate) async fn run(repair: Repair, access: &ClusterAccess, format: Format) 
     print_total(&total, deep, format)?;
     ensure!(
         total.lost.is_empty(),
-        "neither the bucket nor a disk was found to have {}; bring the objects back from the store's own versions, or \
+        "neither the bucket nor a disk was found to have {}; bring the objects back from the bucket's own versions, or \
          give the records up with --skip-lost",
         in_words(&total.lost)
     );

@@ -76,8 +76,8 @@ fn by_topic(partitions: &[TierPartition]) -> impl Iterator<Item = &[TierPartitio
 /// unknown while a leader does not respond.
 fn sizes(partitions: &[TierPartition]) -> [Option<u64>; 3] {
     let of_logs = |bytes: fn(TierLog) -> u64| partitions.iter().map(|one| one.log.map(bytes)).sum();
-    let remote = partitions.iter().map(|one| one.remote_bytes).sum();
-    [of_logs(|log| log.local_bytes), Some(remote), of_logs(|log| log.pending_bytes)]
+    let tiered = partitions.iter().map(|one| one.remote_bytes).sum();
+    [of_logs(|log| log.local_bytes), Some(tiered), of_logs(|log| log.pending_bytes)]
 }
 
 const SIZE_HEADS: [&str; 3] = ["local", "remote", "to upload"];
@@ -132,9 +132,9 @@ fn to_json(status: &DescribeTierResponse) -> Value {
         })
     };
     let topics = by_topic(&status.partitions).map(|topic| {
-        let [local, remote, pending] = sizes(topic);
+        let [local, tiered, pending] = sizes(topic);
         json!({
-            "topic": topic[0].topic, "local_bytes": local, "remote_bytes": remote, "pending_bytes": pending,
+            "topic": topic[0].topic, "local_bytes": local, "remote_bytes": tiered, "pending_bytes": pending,
             "partitions": Value::from_iter(topic.iter().map(partition)),
         })
     });

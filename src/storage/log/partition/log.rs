@@ -17,7 +17,7 @@ use super::recovery_point::file::SegmentPrefix;
 use super::recovery_point::state::RecoveryPointState;
 use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
-use super::tiering::UploadSource;
+use super::tier::UploadSource;
 use super::transactions::reader::AbortedReader;
 use super::transactions::types::{ProducerState, TransactionMarker};
 use super::view::{LogVersion, Published};

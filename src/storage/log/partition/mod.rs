@@ -43,7 +43,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `recovery` | opening |
-//! | `reader`, `timestamps`, `tiering` | reads, searches, and reads for uploads |
+//! | `reader`, `timestamps`, `tier` | reads, searches, and reads for uploads |
 //! | `empty_batches` | keeps the batches that compaction has emptied from consumers |
 //! | `scrub`, `patch` | finding flipped bits; planning their repair |
 //! | `self_repair` | repairs that need no other copy |
@@ -81,7 +81,7 @@ pub mod patch;
 pub mod reader;
 pub mod recovery_point;
 pub mod scrub;
-pub mod tiering;
+pub mod tier;
 pub mod timestamps;
 pub mod transactions;
 

@@ -8,7 +8,7 @@ use super::producers::Producers;
 use super::recovery_point::file::RecoveryPoint;
 use super::segment_age::SegmentAge;
 use super::segment_list::SegmentList;
-use super::tiering::DetachedProducers;
+use super::tier::DetachedProducers;
 use super::writer::SegmentWriter;
 use crate::disk::folder::remover;
 use crate::error::{ReadError, TruncateError};

@@ -4,17 +4,18 @@ use highwater_ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The store id of a cluster that was restored read-only. No probe object has it, and such a cluster stays in
-/// [`Ownership::Restoring`] for good. So a node of release 0.4 cannot write to the bucket either.
-pub const READ_ONLY_STORE: Uuid = Uuid::from_u128(1);
+/// The bucket id of a cluster that was restored read-only. No probe object has it, and such a cluster stays in
+/// [`Ownership::Restoring`] for good. Either fact keeps a node from writing.
+pub const READ_ONLY_BUCKET: Uuid = Uuid::from_u128(1);
 /// The writer that marks a read-only restore as complete.
 pub const READ_ONLY_COMPLETE: Uuid = Uuid::nil();
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct BucketState {
     pub ownership: Ownership,
-    /// The id in the store's probe object. Nil until the cluster has claimed a bucket.
-    pub store_id: Uuid,
+    /// The id in the bucket's probe object. Nil until the cluster has claimed a bucket.
+    #[serde(rename = "store_id")]
+    pub bucket_id: Uuid,
     /// The ids under which this cluster's latest controllers wrote checkpoints, oldest first. A checkpoint of any other
     /// writer comes from another cluster, even if a copy of the data directories gave it the same cluster id.
     pub writers: Vec<Uuid>,
@@ -44,7 +45,7 @@ pub enum Ownership {
 
 impl BucketState {
     pub fn is_read_only(&self) -> bool {
-        self.store_id == READ_ONLY_STORE
+        self.bucket_id == READ_ONLY_BUCKET
     }
 
     /// Tells whether a restore has begun and is not complete.

@@ -1,7 +1,7 @@
 //! The parts of partitions that lie in the bucket.
 //!
 //! The image holds one small entry for each partition. The entry names a manifest in the bucket, which lists the
-//! segments. It also repeats the facts by which a leader decides, so an idle partition causes no request to the store.
+//! segments. It also repeats the facts by which a leader decides, so an idle partition causes no request to the bucket.
 
 use super::bucket::BucketState;
 use super::persistent;

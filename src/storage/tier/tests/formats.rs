@@ -1,15 +1,15 @@
-//! The stored formats. `sample/` holds one object of each kind, as release 0.4.0 wrote it. Never write these files
+//! The stored formats. `sample/` holds one object of each kind, as a past release wrote it. Never write these files
 //! again: add a sample for a new format beside them.
 
 use super::partition;
-use crate::frame::{checksum, seal};
-use crate::manifest::{Manifest, Page, PageRef};
-use crate::name::{ObjectKind, object_name, parse};
-use crate::segment::{Trailer, check_batches};
-use crate::state::{EndState, OpenTransaction};
+use crate::objects::frame::{checksum, seal};
+use crate::objects::manifest::{Manifest, Page, PageRef};
+use crate::objects::name::{ObjectKind, object_name, parse};
+use crate::objects::segment::{Trailer, check_batches};
+use crate::objects::state::{EndState, OpenTransaction};
 use bytes::Bytes;
 use highwater_ids::*;
-use highwater_log::partition::tiering::DetachedProducers;
+use highwater_log::partition::tier::DetachedProducers;
 use highwater_metadata::image::tiers::ObjectId;
 use proptest::prelude::*;
 

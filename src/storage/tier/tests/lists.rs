@@ -1,12 +1,12 @@
 //! Lists of made-up segments that fill several pages.
 
 use super::objects;
-use crate::manifest::{PAGE_SEGMENTS, SegmentRef};
-use crate::read::RemoteLog;
-use crate::revision::NextRevision;
+use crate::objects::manifest::{PAGE_SEGMENTS, SegmentRef};
+use crate::read::log::TieredLog;
+use crate::write::revision::NextRevision;
 use highwater_ids::*;
 use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
-use highwater_platform::store::Store;
+use highwater_platform::bucket::BucketClient;
 
 /// Segment `number` has ten offsets and 100 bytes, and its number as its time.
 fn segment(number: i64) -> SegmentRef {
@@ -16,13 +16,13 @@ fn segment(number: i64) -> SegmentRef {
 
 #[tokio::test]
 async fn pages_are_filled_searched_and_cut() {
-    let store = Store::in_memory();
-    let mut next = NextRevision::empty(objects(&store, 0), &TieredPartition::default());
+    let client = BucketClient::in_memory();
+    let mut next = NextRevision::empty(objects(&client, 0), &TieredPartition::default());
     (0..3_500).for_each(|number| next.append(segment(number)));
     let stored = next.finish().await.unwrap();
     assert_eq!((stored.segments, stored.bytes, stored.oldest.unwrap().end), (3_500, 350_000, Offset(10)));
 
-    let log = RemoteLog { objects: objects(&store, 0), stored, offsets: Offset(0)..stored.end };
+    let log = TieredLog { objects: objects(&client, 0), stored, offsets: Offset(0)..stored.end };
     let manifest = log.objects.manifest(stored.manifest).await.unwrap();
     assert_eq!((manifest.pages.len(), manifest.segments.len()), (3, 3_500 - 3 * PAGE_SEGMENTS));
     for number in [0, 1_023, 1_024, 3_071, 3_072, 3_499] {

@@ -32,7 +32,7 @@ pub struct Change {
 pub enum Effect {
     Written(Bytes),
     Deleted,
-    /// The store was too full for the write.
+    /// The bucket was too full for the write.
     Refused,
 }
 

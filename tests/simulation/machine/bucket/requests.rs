@@ -1,6 +1,6 @@
-//! The requests on their way to the store, and the faults that they meet.
+//! The requests on their way to the bucket, and the faults that they meet.
 //!
-//! A request that was sent takes effect whether or not its caller still waits. The store has no process for that. Each
+//! A request that was sent takes effect whether or not its caller still waits. The bucket has no process for that. Each
 //! look at a bucket first serves the requests that have arrived since the last one, in the order of their arrival.
 
 use super::objects::{Arrival, Bucket, Effect};
@@ -14,7 +14,7 @@ use std::io;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The usual time of a request to the store, and of its response.
+/// The usual time of a request to the bucket, and of its response.
 const TRAVEL_TIME: Duration = Duration::from_millis(4);
 /// The time after which the HTTP client gives up on a silent connection.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -40,7 +40,7 @@ struct Service {
     faults: Vec<BucketFault>,
     /// The requests by the time of their arrival, and by their number.
     travelling: BTreeMap<(Duration, u64), Request>,
-    /// The requests that wait while the store is down.
+    /// The requests that wait while the bucket is down.
     held: Vec<Request>,
     sent: u64,
     /// The objects of which each host has been served a part.

@@ -5,9 +5,9 @@ use super::stored::{self, Unusable};
 use crate::machine::bucket::{self, Bucket, Effect};
 use crate::report::{self, fail};
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::name::{ObjectKind, object_name};
-use highwater_tier::segment::Trailer;
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::objects::name::{ObjectKind, object_name};
+use highwater_tier::objects::segment::Trailer;
 use std::collections::BTreeSet;
 
 /// Checks the newest checkpoint against a claim. Returns whether a restore would find all its objects.
@@ -78,7 +78,7 @@ fn check_objects(
     is_whole
 }
 
-/// Whether a full store has removed segments of a partition that a checkpoint leads to.
+/// Whether a full bucket has removed segments of a partition that a checkpoint leads to.
 pub fn has_lost_deleted_records(bucket: &Bucket, name: &str, partition: &Partition) -> bool {
     let entry = stored::entry_in(&stored::read_checkpoint(bucket, name), partition).unwrap_or_default();
     unusable_objects(bucket, partition, &entry).iter().any(|object| has_made_room(bucket, name, partition, object))
@@ -92,7 +92,7 @@ fn is_harmed(partition: &Partition, unusable: &Unusable) -> bool {
         || absent.is_some_and(|segment| (segment.base.0..segment.end.0).all(|offset| ledger.is_harmed(offset)))
 }
 
-/// Whether a segment with deleted records was removed after the store had refused this checkpoint or a later one. The
+/// Whether a segment with deleted records was removed after the bucket had refused this checkpoint or a later one. The
 /// controller cannot free space in another way then.
 fn has_made_room(bucket: &Bucket, checkpoint: &str, partition: &Partition, unusable: &Unusable) -> bool {
     let is_deleted = |end| partition.was_disabled.get() || partition.ledger.borrow().may_start_at(end);

@@ -11,13 +11,13 @@ use crate::run::within;
 use chaos_checker::chance::Random;
 use highwater_proto::admin::DescribeTierRequest;
 use highwater_proto::admin::tier_client::TierClient;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::storage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const DEPOSING_MAX: Duration = Duration::from_secs(60);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time in which a deposed cluster ends the steps that it has begun, while the store has no fault.
+/// The time in which a deposed cluster ends the steps that it has begun, while the bucket has no fault.
 pub const LAST_STEPS_MAX: Duration = Duration::from_secs(2);
 
 /// The state of all nodes of a cluster while another one takes its bucket.

@@ -11,7 +11,7 @@ use crate::report::{self, fail};
 use crate::run::within;
 use bytes::Bytes;
 use highwater_proto::admin::{RepairTierRequest, TierRange};
-use highwater_tier::name::{self, ObjectKind, object_name};
+use highwater_tier::objects::name::{self, ObjectKind, object_name};
 
 /// An object that the operator has removed or changed.
 struct Damage {

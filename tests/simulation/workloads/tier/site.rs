@@ -15,7 +15,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 pub const URL_CONFIG: &str = "highwater.tier.url";
-/// As in `plain`, and the time for a wait of the producer, and for requests that the store has left without a response.
+/// As in `plain`, and the time for a wait of the producer, and for requests that the bucket has left without a response.
 pub const PROGRESS_MAX: Duration = Duration::from_secs(45);
 
 pub struct Site {

@@ -8,12 +8,12 @@ use crate::report::fail;
 use bytes::Bytes;
 use highwater_metadata::image::tiers::{ObjectId, TieredPartition};
 use highwater_records::batch;
-use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::checkpoint::{schemas, storage};
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::backup::checkpoint::{schemas, storage};
 use highwater_tier::error::FormatError;
-use highwater_tier::manifest::{Manifest, Page, SegmentRef};
-use highwater_tier::name::{self, ObjectKind, object_name};
-use highwater_tier::state::EndState;
+use highwater_tier::objects::manifest::{Manifest, Page, SegmentRef};
+use highwater_tier::objects::name::{self, ObjectKind, object_name};
+use highwater_tier::objects::state::EndState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

@@ -10,8 +10,8 @@ use crate::run::within;
 use futures::future::join_all;
 use highwater_ids::{TopicId, TopicPartition};
 use highwater_proto::admin::RestoreRequest;
-use highwater_tier::checkpoint::hold::Hold;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::backup::restore::hold::Hold;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -116,8 +116,8 @@ async fn attempt(
             let is_meant = |number: &u64| request.checkpoint.is_none_or(|chosen| chosen == *number);
             if checkpoints_with(bucket, source.id.topic).iter().any(is_meant) { Err(why) } else { Ok(None) }
         }
-        // The command stays with its checkpoint, from which a full store may have deleted records.
-        Err(why) if why.contains("--allow-damage") && has_lost_to_full_store(bucket, source, request) => {
+        // The command stays with its checkpoint, from which a full bucket may have deleted records.
+        Err(why) if why.contains("--allow-damage") && has_lost_to_full_bucket(bucket, source, request) => {
             report::excuse("topic not restored from a full store");
             Ok(None)
         }
@@ -125,7 +125,7 @@ async fn attempt(
     })
 }
 
-fn has_lost_to_full_store(bucket: &Bucket, source: &Partition, request: &RestoreRequest) -> bool {
+fn has_lost_to_full_bucket(bucket: &Bucket, source: &Partition, request: &RestoreRequest) -> bool {
     let begun = holds(bucket).filter(|hold| hold.source == source.id.topic).last().map(|hold| hold.checkpoint);
     let name = request.checkpoint.or(begun).map(storage::name).filter(|name| bucket.objects.contains_key(name));
     name.is_some_and(|name| backup::has_lost_deleted_records(bucket, &name, source))

@@ -8,7 +8,7 @@ use crate::machine::bucket::{self, Bucket};
 use crate::machine::host::Host;
 use crate::report::{self, fail};
 use crate::run::Phase;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::storage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Weak;
 use std::time::Duration;

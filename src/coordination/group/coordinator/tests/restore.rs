@@ -4,7 +4,7 @@ use super::stage::*;
 use crate::error::GroupError::{Loading, RebalanceInProgress, UnstableOffset};
 use crate::settings::Settings;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
+use highwater_tier::backup::checkpoint::offsets::{PartitionOffset, TopicOffsets};
 
 fn saved(offset: i64) -> TopicOffsets {
     let partitions = vec![PartitionOffset { partition: 0, offset, metadata: String::new() }];

@@ -177,13 +177,9 @@ impl Integrity {
 
     /// Returns where a read at `offset` must end, or an error if the record there is damaged.
     pub(crate) fn read_end(&self, log: &PartitionLog, offset: Offset, upper: Offset) -> Result<Offset, PartitionError> {
-        match log.damage() {
-            Some(damage) if damage.covers(offset) => {
-                Err(PartitionError::Damaged { from: damage.from, to: damage.to, alone: self.is_beyond_repair() })
-            }
-            Some(damage) if offset < damage.from && !damage.is_cut() => Ok(upper.min(damage.from)),
-            _ => Ok(upper),
-        }
+        let Some(damage) = log.damage() else { return Ok(upper) };
+        let alone = self.is_beyond_repair();
+        damage.read_end(offset, upper).ok_or(PartitionError::Damaged { from: damage.from, to: damage.to, alone })
     }
 }
 

@@ -1,8 +1,8 @@
 //! Brings the group offsets of a checkpoint to their coordinators, and the marks of lost progress.
 
-use crate::backup::cluster::TierCluster;
 use crate::context::nodes::CallTerms;
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::TierCluster;
 use futures::future::join_all;
 use highwater_group::coordinator::Coordinator;
 use highwater_group::error::GroupError;
@@ -11,8 +11,8 @@ use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
 use highwater_proto::admin::*;
 use highwater_proto::rpc;
-use highwater_tier::checkpoint::offsets::{PartitionOffset, TopicOffsets};
-use highwater_tier::checkpoint::supplement::MarkedGroup;
+use highwater_tier::backup::checkpoint::offsets::{PartitionOffset, TopicOffsets};
+use highwater_tier::backup::checkpoint::supplement::MarkedGroup;
 use prost::Message;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

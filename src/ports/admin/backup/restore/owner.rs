@@ -3,14 +3,14 @@
 //! An idle owner leaves no trace in the bucket, so its nodes are asked. They may be out of reach, so the bucket is also
 //! watched for the owner's next checkpoint.
 
-use crate::backup::cluster::TierCluster;
-use crate::backup::source::Source;
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::TierCluster;
 use futures::future::join_all;
-use highwater_controller::bucket::writer::ADDRESSES_MAX;
 use highwater_platform::clock;
 use highwater_proto::admin::RestoreResponse;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::backup::draft::ADDRESSES_MAX;
+use highwater_tier::backup::restore::source::Source;
 use std::time::Duration;
 use tonic::Status;
 
@@ -38,7 +38,7 @@ pub(crate) async fn look(
     let contact = source.contact.as_ref();
     let addresses = contact.map_or(&[][..], |contact| &contact.addresses[..contact.addresses.len().min(ADDRESSES_MAX)]);
     let mut state = OwnerState::Gone;
-    if contact.is_none_or(|contact| contact.url == bucket.store().url()) {
+    if contact.is_none_or(|contact| contact.url == bucket.client().url()) {
         let calls: Vec<_> = addresses.iter().map(|address| peers.cluster_at(address.clone())).collect();
         let (found, owner) = (join_all(calls).await, Ok(Some(source.newest.owner.to_string())));
         if let Some((address, _)) = addresses.iter().zip(&found).find(|(_, found)| **found == owner) {

@@ -1,9 +1,9 @@
 //! Works out what a restore would create: the configs of its topics, and the records that are damaged or expired.
 
-use crate::backup::cluster::TierCluster;
 use crate::backup::inspection::{self, Findings};
 use crate::context::nodes::join_each;
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::TierCluster;
 use highwater_controller::adoption::inherited::{RETENTION_BYTES, RETENTION_MS};
 use highwater_controller::adoption::plan::{self, Adoption, AdoptionFacts, WayBack};
 use highwater_ids::BrokerId;
@@ -12,9 +12,9 @@ use highwater_metadata::command::ConfigChange;
 use highwater_metadata::levels::{FINALIZE_COMMAND, Feature};
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
 use highwater_text::words::named;
-use highwater_tier::checkpoint::contents::{Contents, Secrets};
-use highwater_tier::checkpoint::format::Checkpoint;
-use highwater_tier::checkpoint::supplement::SavedConfigs;
+use highwater_tier::backup::checkpoint::contents::{Contents, Secrets};
+use highwater_tier::backup::checkpoint::format::Checkpoint;
+use highwater_tier::backup::checkpoint::supplement::SavedConfigs;
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -83,5 +83,5 @@ async fn broker_files(cluster: &TierCluster) -> Result<BTreeMap<BrokerId, Option
     let (image, peers) = (cluster.parts.image(), cluster.local.peers()?);
     let brokers = image.brokers.keys().copied().filter(|id| image.is_active(*id));
     let told = join_each(brokers.map(|id| (id, peers.saved_configs(id)))).await;
-    Ok(told.into_iter().map(|(id, told)| (id, told.ok().flatten())).collect())
+    Ok(told.into_iter().map(|(id, told)| (id, told.ok())).collect())
 }

@@ -1,18 +1,18 @@
 //! Restores the schema registry of a checkpoint.
 
-use crate::backup::cluster::TierCluster;
-use crate::backup::source::Source;
 use crate::context::errors;
 use crate::context::progress::{Progress, refused};
+use crate::tier::cluster::TierCluster;
 use highwater_metadata::image::Image;
 use highwater_metadata::levels::Feature;
 use highwater_metadata::schemas::edits::in_changes;
 use highwater_metadata::schemas::state::Schemas;
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
 use highwater_text::words::first_listed;
-use highwater_tier::bucket::Bucket;
-use highwater_tier::checkpoint::error::CheckpointError;
-use highwater_tier::checkpoint::storage;
+use highwater_tier::backup::checkpoint::error::CheckpointError;
+use highwater_tier::backup::checkpoint::storage;
+use highwater_tier::backup::restore::source::Source;
+use highwater_tier::bucket::handle::Bucket;
 use std::sync::Arc;
 use tonic::Status;
 

@@ -1,8 +1,8 @@
 //! Waits until the leaders of restored partitions serve the records in the bucket.
 
-use crate::backup::cluster::TierCluster;
-use crate::backup::status;
 use crate::context::progress::Progress;
+use crate::tier::cluster::TierCluster;
+use crate::tier::status;
 use highwater_platform::clock;
 use highwater_proto::admin::{DescribeTierResponse, RestoreResponse, TierPartition};
 use highwater_text::words::counted;

@@ -1,15 +1,16 @@
 //! Tells an operator what a restore brings back, and what it does not.
 
 use super::plan::Plan;
-use crate::backup::source::Source;
 use highwater_config::topic_tiering::COPY_DISABLE;
 use highwater_controller::adoption::local_state;
-use highwater_controller::bucket::restore;
 use highwater_metadata::image::Image;
 use highwater_platform::clock;
 use highwater_proto::admin::{RestoreRequest, RestoreSummary, TierCheckpoint};
 use highwater_text::words::{counted, named, size};
-use highwater_tier::checkpoint::contents::{SavedTopic, Secrets};
+use highwater_tier::backup::checkpoint::contents::{SavedTopic, Secrets};
+use highwater_tier::backup::restore::offsets::capped_offsets;
+use highwater_tier::backup::restore::partitions;
+use highwater_tier::backup::restore::source::Source;
 use std::collections::BTreeSet;
 
 pub(crate) fn of_cluster(
@@ -45,10 +46,10 @@ pub(crate) fn of_topic(url: &str, source: &Source, plan: &Plan) -> RestoreSummar
             named("topic", &Vec::from_iter(expired.keys()))
         )
     });
-    let topics: Vec<&SavedTopic> = restore::topics(contents).collect();
+    let topics: Vec<&SavedTopic> = partitions::topics(contents).collect();
     let changelogs = local_state::warning(topics.iter().map(|topic| topic.name.as_str()));
     let stored: Vec<_> = contents.tiered_partitions().filter_map(|(_, entry)| entry.stored).collect();
-    let groups: BTreeSet<String> = restore::offsets(contents).into_iter().map(|offsets| offsets.group).collect();
+    let groups: BTreeSet<String> = capped_offsets(contents).into_iter().map(|offsets| offsets.group).collect();
     RestoreSummary {
         checkpoint: Some(TierCheckpoint { number: source.number, time_ms }),
         age_ms: clock::wall_ms().saturating_sub(time_ms).max(0),

@@ -3,14 +3,14 @@
 //! A topic is restored after a mistake, and the newest checkpoint may be from after that mistake. For example, a
 //! producer has created a deleted topic again, or has written to a purged one.
 
-use crate::backup::source::Source;
 use highwater_admin_api::ranges;
 use highwater_ids::TopicId;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_proto::admin::TierRange;
 use highwater_text::words::{counted, listed, size};
-use highwater_tier::bucket::Bucket;
-use highwater_tier::checkpoint::contents::SavedTopic;
+use highwater_tier::backup::checkpoint::contents::SavedTopic;
+use highwater_tier::backup::restore::source::Source;
+use highwater_tier::bucket::handle::Bucket;
 
 /// The most checkpoints that are read. With the defaults, a bucket keeps about 16.
 const CHECKPOINTS_MAX: usize = 120;

@@ -1,32 +1,18 @@
 //! Keeps the groups that existed before a topic's restore from skipping its records (docs/internals/history.md).
 
-use crate::backup::cluster::TierCluster;
-use crate::backup::source::Source;
+use crate::tier::cluster::TierCluster;
 use highwater_ids::TopicId;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::history::{FormerReaders, HistoryChange, former_readers, group_digests};
 use highwater_metadata::intent::Intent;
 use highwater_metadata::levels::Feature;
 use highwater_platform::clock;
-use highwater_tier::checkpoint::offsets::{SHARE_START, TopicOffsets};
-use highwater_tier::checkpoint::supplement::MarkedGroup;
+use highwater_tier::backup::checkpoint::supplement::MarkedGroup;
 use std::collections::BTreeSet;
 use tonic::Status;
 
 pub(super) const UNMARKED: &str = "until the upgrade is finalized, groups that begin at the latest record skip the restored \
     ones; use `highwater group reset-offsets` before you start their consumers";
-
-/// Returns the groups that had progress in the topic. An empty group goes with its last topic, so the image may lack it.
-pub(super) fn saved_in(source: &Source, topic: &str) -> BTreeSet<MarkedGroup> {
-    let newest = source.checkpoint.supplement.iter().flat_map(|it| &it.newest_offsets);
-    let all = source.checkpoint.contents.offsets.values().flatten().chain(newest);
-    let reader = |it: &TopicOffsets| MarkedGroup {
-        name: it.group.clone(),
-        is_share: it.partitions.iter().any(|one| one.metadata == SHARE_START),
-        has_resumed: true,
-    };
-    all.filter(|it| it.topic == topic).map(reader).collect()
-}
 
 /// Stores these groups and the present ones. The topic must come later, because running consumers begin it at once.
 pub(super) async fn mark(

@@ -15,7 +15,7 @@ pub(crate) fn bucket(facts: &Facts) -> Vec<Finding> {
         findings.push(
             Finding::new(Critical, format!("On node {}, {}.", node.node, node.tier_problem))
                 .because("Clients can neither write nor read these partitions.")
-                .mend("Bring the store back, or repair the bucket. The elected replicas then lead by themselves.")
+                .mend("Bring the bucket back, or repair it. The elected replicas then lead by themselves.")
                 .run("highwater tier status"),
         );
     }

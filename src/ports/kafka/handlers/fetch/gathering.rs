@@ -59,7 +59,8 @@ impl Gathering<'_> {
         drop_needless_read(&round, session);
 
         let begun = Instant::now();
-        let bucket_wait = services.local_partitions.remote().map(|remote| remote.bucket.config().fetch_max_wait);
+        let bucket_wait =
+            services.local_partitions.transfers().map(|transfers| transfers.bucket.config().fetch_max_wait);
         let mut patience = Patience::new(rules, begun..self.deadline, self.is_session_kept, bucket_wait);
         loop {
             held.resize(round.bytes());

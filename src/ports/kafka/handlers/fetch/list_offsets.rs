@@ -109,7 +109,7 @@ pub(crate) async fn handle(
 fn bucket_timeout(context: &RequestContext, timeout_ms: i32) -> Duration {
     let of_client = u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
     let of_broker =
-        context.services.local_partitions.remote().map(|remote| remote.bucket.config().list_offsets_timeout);
+        context.services.local_partitions.transfers().map(|transfers| transfers.bucket.config().list_offsets_timeout);
     of_client.or(of_broker).unwrap_or_default()
 }
 

@@ -10,7 +10,7 @@ use super::state::{CompactionFile, CompactionState};
 use super::swap::Swap;
 use crate::error::ReadError;
 use crate::partition::epochs::Epochs;
-use crate::partition::tiering::UploadSource;
+use crate::partition::tier::UploadSource;
 use crate::partition::transactions::types::AbortedTransaction;
 use crate::segment::Segment;
 use highwater_ids::*;

@@ -20,12 +20,12 @@ impl Change<'_> {
         let mut state = self.image.tiers.bucket.clone();
         let (is_new, is_restoring) = (state.ownership.is_new(), state.ownership == Ownership::Restoring);
         match *change {
-            BucketChange::Claim { store_id, writer, newest_checkpoint } => {
-                if !is_new && (state.ownership != Ownership::Owned || state.store_id != store_id) {
+            BucketChange::Claim { bucket_id, writer, newest_checkpoint } => {
+                if !is_new && (state.ownership != Ownership::Owned || state.bucket_id != bucket_id) {
                     return refuse("the cluster does not own this bucket");
                 }
                 let accepted_checkpoint = state.accepted_checkpoint.max(newest_checkpoint);
-                state = BucketState { ownership: Ownership::Owned, store_id, accepted_checkpoint, ..state };
+                state = BucketState { ownership: Ownership::Owned, bucket_id, accepted_checkpoint, ..state };
                 add_writer(&mut state, writer);
             }
             BucketChange::Yield { to } if is_new => state.ownership = Ownership::Foreign { owner: to },
@@ -33,17 +33,19 @@ impl Change<'_> {
                 return refuse("a restore is not complete; run `highwater cluster restore` again");
             }
             BucketChange::Yield { to } => state.ownership = Ownership::Lost { to },
-            BucketChange::TakeOver { store_id, .. } if store_id != state.store_id && has_objects() => {
-                return refuse("tiered topics have records in another store; correct highwater.tier.url");
+            BucketChange::TakeOver { bucket_id, .. } if bucket_id != state.bucket_id && has_objects() => {
+                return refuse("tiered topics have records in another bucket; correct highwater.tier.url");
             }
-            BucketChange::TakeOver { store_id, newest_checkpoint } => {
-                state = inherit(state, store_id, newest_checkpoint)
+            BucketChange::TakeOver { bucket_id, newest_checkpoint } => {
+                state = inherit(state, bucket_id, newest_checkpoint)
             }
-            BucketChange::BeginRestore { store_id, .. } if !is_new && (!is_restoring || store_id != state.store_id) => {
+            BucketChange::BeginRestore { bucket_id, .. }
+                if !is_new && (!is_restoring || bucket_id != state.bucket_id) =>
+            {
                 return refuse("this cluster has used a bucket before; restore into a new cluster");
             }
-            BucketChange::BeginRestore { store_id, writer } => {
-                state = BucketState { ownership: Ownership::Restoring, store_id, ..state };
+            BucketChange::BeginRestore { bucket_id, writer } => {
+                state = BucketState { ownership: Ownership::Restoring, bucket_id, ..state };
                 add_writer(&mut state, writer);
             }
             BucketChange::FinishRestore { checkpoint } if !is_restoring && checkpoint == state.inherited_checkpoint => {
@@ -58,8 +60,8 @@ impl Change<'_> {
                 self.restore_partitions(restored)?
             }
             BucketChange::FinishRestore { checkpoint } => {
-                let store_id = state.store_id;
-                state = inherit(state, store_id, checkpoint);
+                let bucket_id = state.bucket_id;
+                state = inherit(state, bucket_id, checkpoint);
             }
         }
         self.image.tiers.bucket = state;
@@ -111,7 +113,7 @@ fn add_writer(state: &mut BucketState, writer: Uuid) {
     state.writers.drain(..state.writers.len().saturating_sub(WRITERS_MAX));
 }
 
-fn inherit(state: BucketState, store_id: Uuid, checkpoint: u64) -> BucketState {
+fn inherit(state: BucketState, bucket_id: Uuid, checkpoint: u64) -> BucketState {
     let (accepted_checkpoint, inherited_checkpoint) = (checkpoint, checkpoint);
-    BucketState { ownership: Ownership::Owned, store_id, accepted_checkpoint, inherited_checkpoint, ..state }
+    BucketState { ownership: Ownership::Owned, bucket_id, accepted_checkpoint, inherited_checkpoint, ..state }
 }

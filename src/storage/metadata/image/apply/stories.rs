@@ -296,7 +296,7 @@ fn replicas_that_are_away_at_the_creation_are_eligible_below_the_minimum() {
         first: 0,
         partitions: vec![partition],
     };
-    let begin = BucketChange::BeginRestore { store_id: id(8), writer: id(9) };
+    let begin = BucketChange::BeginRestore { bucket_id: id(8), writer: id(9) };
     for change in [begin, BucketChange::RestorePartitions(restored)] {
         assert_eq!(w.applies(&Command::ChangeBucket(change)), Answer::Done);
     }
