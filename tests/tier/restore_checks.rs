@@ -72,7 +72,7 @@ fn a_restore_keeps_the_retention_of_the_old_nodes_files_and_names_what_expires()
     cli(&lost, "acl add alice may read topic history").assert_ok("acl add");
     json(&lost, "tier sync");
     lost.kill(1);
-    let of_release_0_4 = changed_copy(bucket.path(), |checkpoint| checkpoint.supplement = None);
+    let of_release_0_4 = changed_copy(bucket.path(), |checkpoint| checkpoint.supplement = Default::default());
     let expired = changed_copy(bucket.path(), |checkpoint| {
         checkpoint.contents.topics[0].configs.insert("retention.ms".into(), "1000".into());
     });

@@ -52,7 +52,7 @@ pub struct Adoption {
 /// Costs O(image).
 pub fn make(AdoptionFacts { way, image, checkpoint, mut contents, secrets, files }: AdoptionFacts<'_>) -> Adoption {
     let is_recovery = way == WayBack::Recovery;
-    let old_files = checkpoint.supplement.as_ref().and_then(|supplement| supplement.broker_configs.clone());
+    let old_files = checkpoint.supplement.broker_configs.clone();
     let saved_logins = LoginConfigs::saved(&contents, old_files.iter().flat_map(BTreeMap::values));
     let left_out = logins::leave_out_newer(image, &mut contents);
     let (own_contents, own_secrets) = (Contents::of(image, GroupOffsets::new()), Secrets::of(image));
@@ -89,7 +89,7 @@ pub fn make(AdoptionFacts { way, image, checkpoint, mut contents, secrets, files
         if !is_recovery {
             warnings.extend(logins::of_restore(&after, [&saved_logins, &own_logins, &new_logins]));
         }
-        if !is_recovery || checkpoint.mirrors().is_none() {
+        if !is_recovery || checkpoint.supplement.mirrors.is_none() {
             warnings.extend(unknown_links(image, &contents));
         }
     }

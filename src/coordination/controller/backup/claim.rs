@@ -40,7 +40,7 @@ pub(super) async fn claim(
     commit(quorum, BucketChange::Claim { bucket_id, writer, newest_checkpoint: storage::newest_number(listing) }).await
 }
 
-/// Checks that most voters see this node's bucket. Otherwise a node with the URL of a copy would make that copy the
+/// Checks that most voters see the same bucket. Otherwise a node with the URL of a copy would make that copy the
 /// cluster's bucket by winning an election.
 async fn check_shared(quorum: &Quorum, bucket: &Bucket, peers: &dyn BackupPeers) -> Result<(), KeeperError> {
     let mut others = quorum.status().members;
@@ -75,7 +75,7 @@ async fn check_shared(quorum: &Quorum, bucket: &Bucket, peers: &dyn BackupPeers)
     Err(if has_objection { KeeperError::BucketNotShared(reasons) } else { KeeperError::Waiting(reasons) })
 }
 
-/// Tells all nodes of a new checkpoint, so that each looks for it in its own bucket.
+/// Tells all nodes of a new checkpoint, so that each looks for it under its own URL.
 pub(super) async fn announce(quorum: &Quorum, writer: Uuid, newest_checkpoint: u64) -> Result<(), KeeperError> {
     let bucket_id = quorum.image().tiers.bucket.bucket_id;
     commit(quorum, BucketChange::Claim { bucket_id, writer, newest_checkpoint }).await

@@ -155,7 +155,8 @@ impl Writer {
         if image.schemas.is_empty() {
             return Ok(None);
         }
-        let named = self.written.as_ref().and_then(|written| written.checkpoint.schemas()).filter(|_| !is_forced);
+        let named =
+            self.written.as_ref().and_then(|written| written.checkpoint.supplement.schemas).filter(|_| !is_forced);
         let is_usable = |(revision, object): &(u64, SchemasObject)| {
             *revision == image.schemas.revision && (named == Some(*object) || object.checkpoint == number)
         };
@@ -274,8 +275,8 @@ impl Writer {
     fn go_on_from(&mut self, previous: &Checkpoint) {
         let cluster = self.quorum.image().cluster_id;
         self.cuts = Some(Cuts::after(previous, &self.quorum.image()));
-        let supplement = previous.supplement.as_ref().filter(|_| previous.contents.cluster == cluster);
-        for (id, configs) in supplement.and_then(|supplement| supplement.broker_configs.clone()).unwrap_or_default() {
+        let saved = previous.supplement.broker_configs.clone().filter(|_| previous.contents.cluster == cluster);
+        for (id, configs) in saved.unwrap_or_default() {
             self.broker_configs.insert(id, (IncarnationId::default(), configs));
         }
     }

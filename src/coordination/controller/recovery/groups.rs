@@ -66,7 +66,7 @@ pub(super) fn adopt_offsets(
             image.mark_lost_group(&one.group, one.partitions.iter().any(|it| it.metadata == SHARE_START));
         }
     }
-    let supplement = saved.filter(|_| is_newer).and_then(|saved| saved.checkpoint.supplement.as_ref());
+    let supplement = saved.filter(|_| is_newer).map(|saved| &saved.checkpoint.supplement);
     for group in supplement.into_iter().flat_map(|it| &it.marked_groups) {
         image.mark_lost_group(&group.name, group.is_share);
     }

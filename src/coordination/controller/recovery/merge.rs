@@ -79,7 +79,7 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
                  a deleted user or an old password may work again."
             )
         }));
-        if checkpoint.supplement.as_ref().is_some_and(|supplement| supplement.lacks_offsets) {
+        if checkpoint.supplement.lacks_offsets {
             warnings.push(format!(
                 "Checkpoint {} may lack some offsets, because a coordinator did not respond. Check the groups that \
                  began after the last contact before their consumers start.",
@@ -94,12 +94,12 @@ fn adopt(image: &mut Image, saved: &SavedState, files: BrokerFiles) -> Vec<Strin
     for ConfigChange { resource, set } in &adoption.configs {
         image.configs.change(resource, set.iter().map(|(name, value)| (name, value.as_ref())));
     }
-    let mirrors = checkpoint.mirrors().filter(|_| saved.is_newer);
+    let mirrors = checkpoint.supplement.mirrors.as_ref().filter(|_| saved.is_newer);
     warnings.extend(topics::adopt(image, &adoption.contents, mirrors, &survivors));
-    if let Some(supplement) = checkpoint.supplement.as_ref().filter(|_| saved.is_newer) {
-        image.adopt_forks(&supplement.forks);
+    if saved.is_newer {
+        image.adopt_forks(&checkpoint.supplement.forks);
         if image.allows(Feature::Sets) {
-            image.sets = (&supplement.sets).into();
+            image.sets = (&checkpoint.supplement.sets).into();
         }
     }
     warnings
@@ -148,8 +148,9 @@ fn leave_out_newer_configs(image: &Image, contents: &mut Contents) -> Option<Str
 
 /// Takes over the schemas of a newer checkpoint, which its uploaded records need. Returns a warning if they are lost.
 fn adopt_schemas(image: &mut Image, SavedState { checkpoint, schemas, .. }: &SavedState) -> Option<String> {
-    let (own, is_lost) = (Arc::make_mut(&mut image.schemas), checkpoint.schemas().is_some() && schemas.is_none());
-    let next_id_min = own.next_id_min.max(checkpoint.next_schema_id().unwrap_or(0));
+    let (own, is_lost) =
+        (Arc::make_mut(&mut image.schemas), checkpoint.supplement.schemas.is_some() && schemas.is_none());
+    let next_id_min = own.next_id_min.max(checkpoint.supplement.next_schema_id.unwrap_or(0));
     if let Some(newer) = schemas.as_ref().filter(|newer| newer.revision > own.revision) {
         own.clone_from(newer);
     }

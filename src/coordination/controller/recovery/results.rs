@@ -18,7 +18,7 @@ pub(super) fn short_topics(
     saved: &SavedState,
     log_on: impl Fn(BrokerId, TopicPartition) -> Option<ReplicaEnds>,
 ) -> BTreeSet<String> {
-    let ends = saved.checkpoint.supplement.as_ref().and_then(|supplement| supplement.untiered_ends.as_ref());
+    let ends = saved.checkpoint.supplement.untiered_ends.as_ref();
     let ends: Option<BTreeMap<TopicPartition, LogEnd>> = ends.map(|ends| ends.iter().copied().collect());
     let has_results = |topic: &Topic, number: i32, judged: &RecoveredPartition| {
         let id = TopicPartition::new(topic.id, number);

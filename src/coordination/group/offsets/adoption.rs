@@ -107,7 +107,7 @@ impl GroupRuntime {
             (&checkpoint.contents, checkpoint.header.time_ms, UnwrittenGroups::new());
         let kept = contents.topics.iter().filter(|topic| image.topic(topic.id).is_some());
         let topics = BTreeMap::from_iter(kept.map(|topic| (&topic.name, topic)));
-        let newest = OffsetsIndex::of(checkpoint.supplement.iter().flat_map(|supplement| &supplement.newest_offsets));
+        let newest = OffsetsIndex::of(&checkpoint.supplement.newest_offsets);
         let is_after_contact = image.last_recovery().and_then(|it| it.last_contact_ms).is_none_or(|ms| ms < saved_ms);
         for saved in contents.offsets.values().flatten().filter(|it| image.offsets_partition_of(&it.group) == Some(log))
         {

@@ -88,10 +88,10 @@ async fn prepare(
     let source = Source::read(bucket, &cluster.parts.image(), request.checkpoint).await.map_err(refusal)?;
     wait_for_first_look(cluster).await;
     let mut contents = source.checkpoint.contents.clone();
-    if let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|_| request.newest_offsets) {
-        use_newest_offsets(&mut contents, &supplement.newest_offsets);
+    if request.newest_offsets {
+        use_newest_offsets(&mut contents, &source.checkpoint.supplement.newest_offsets);
     }
-    let lost_letters = letters::set_back(&mut contents, source.checkpoint.supplement.as_ref(), request.newest_offsets);
+    let lost_letters = letters::set_back(&mut contents, &source.checkpoint.supplement, request.newest_offsets);
     let secrets = open_secrets(bucket, &source, request).await;
     let plan = Plan::of(cluster, &source.checkpoint, contents, secrets.as_ref().ok(), request, progress).await?;
     let schemas = SavedSchemas::read(bucket, &source).await?;
@@ -179,7 +179,7 @@ async fn rebuild(
         progress.step("topics", done + 1, total).await;
     }
     summary.warnings.extend(restore_sets(cluster, &source).await?);
-    let marked = source.checkpoint.supplement.as_ref().map(|it| it.marked_groups.clone()).unwrap_or_default();
+    let marked = source.checkpoint.supplement.marked_groups.clone();
     let refusals = offsets::restore(cluster, capped_offsets(contents), marked, progress).await?;
     if let Some(reason) = refusals.values().next() {
         let groups = named("group", &Vec::from_iter(refusals.keys()));
@@ -200,7 +200,7 @@ async fn rebuild(
 /// Restores the sets of `highwater apply`. Returns a warning if this cluster cannot store them.
 async fn restore_sets(cluster: &TierCluster, source: &Source) -> Result<Option<String>, Status> {
     let image = cluster.parts.image();
-    for change in source.checkpoint.supplement.iter().flat_map(|supplement| image.sets.restoring(&supplement.sets)) {
+    for change in image.sets.restoring(&source.checkpoint.supplement.sets) {
         if let Err(refusal) = image.require(Feature::Sets) {
             return Ok(Some(format!("the sets of `highwater apply` are not restored, because {refusal}")));
         }

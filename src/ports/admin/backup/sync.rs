@@ -181,7 +181,7 @@ fn warnings(image: &Image, checkpoint: &Checkpoint, not_copied: BTreeSet<String>
     if checkpoint.secrets.is_none() && checkpoint.contents.user_count > 0 {
         warnings.push("the checkpoint lacks the users, because highwater.tier.encryption.key is not set".to_string());
     }
-    if checkpoint.supplement.as_ref().is_none_or(|supplement| supplement.broker_configs.is_none()) {
+    if checkpoint.supplement.broker_configs.is_none() {
         warnings.push("the checkpoint lacks the configs of the nodes' files, because a broker does not respond".into());
     }
     warnings

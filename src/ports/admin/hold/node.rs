@@ -105,7 +105,7 @@ async fn expired_in_bucket(
     retention: Retention,
     pending_bytes: u64,
 ) -> Option<Offset> {
-    let (now_ms, mut bytes, mut end) = (clock::wall_ms(), entry.bytes().saturating_add(pending_bytes), entry.start);
+    let (now_ms, bytes, end) = (clock::wall_ms(), entry.bytes().saturating_add(pending_bytes), entry.start);
     let oldest = entry.stored.and_then(|stored| stored.oldest).filter(|_| entry.has_records());
     if oldest
         .is_none_or(|it| it.end > end && !retention.has_passed(it.newest_ms, bytes.saturating_sub(it.bytes), now_ms))
@@ -114,12 +114,6 @@ async fn expired_in_bucket(
     }
     let objects = Objects::new(cluster.local.bucket().ok()?.client(), id);
     let manifest = objects.manifest(entry.manifest()?).await.ok()?;
-    for segment in objects.segments(&manifest).await.ok()? {
-        bytes = bytes.saturating_sub(segment.bytes);
-        if segment.end > end && !retention.has_passed(segment.newest_ms, bytes, now_ms) {
-            break;
-        }
-        end = end.max(segment.end);
-    }
-    Some(end)
+    let segments = objects.segments(&manifest).await.ok()?;
+    Some(retention.expired(&segments, end, bytes, now_ms).last().map_or(end, |last| last.end.max(end)))
 }

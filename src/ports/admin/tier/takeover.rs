@@ -41,7 +41,7 @@ pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Res
     if let Some(header) = found.other_writer {
         (outlook.other_writer, outlook.is_stale) = (header.owner.to_string(), header.owner == image.cluster_id);
         if let Some((_, theirs)) = storage::newest(bucket, &found.listing).await.map_err(refused)? {
-            their_schema_id = theirs.next_schema_id().filter(|_| image.allows(Feature::Schemas));
+            their_schema_id = theirs.supplement.next_schema_id.filter(|_| image.allows(Feature::Schemas));
             outlook.discarded = discarded(bucket.client(), &image, &theirs.contents).await.map_err(refused)?;
         }
     }

@@ -63,7 +63,7 @@ pub(crate) async fn run(
     }
     match bucket.check_writable(&image) {
         Ok(()) | Err(BucketError::NotProbed) => {}
-        // The objects in this bucket say nothing about those in the cluster's bucket.
+        // The objects under this node's URL say nothing about those in the cluster's bucket.
         Err(error) if image.tiers.bucket.ownership == Ownership::Owned && !matches!(error, BucketError::Request(_)) => {
             report.problems.push(TierProblem { problem: error.to_string(), ..TierProblem::default() });
         }
@@ -182,7 +182,7 @@ impl Verifier {
             match storage::read(&self.bucket, listed.number).await {
                 Ok(checkpoint) => {
                     self.report.objects += 1;
-                    schemas.extend(checkpoint.schemas().map(|object| (object, listed.number)));
+                    schemas.extend(checkpoint.supplement.schemas.map(|object| (object, listed.number)));
                 }
                 // The checkpoint has just expired.
                 Err(CheckpointError::Request(error)) if error.kind == RequestErrorKind::NotFound => {}

@@ -96,7 +96,7 @@ impl Cuts {
     /// Goes on from the checkpoint of a former controller.
     pub fn after(previous: &Checkpoint, image: &Image) -> Cuts {
         let is_own = previous.contents.cluster == image.cluster_id && previous.header.index != RaftIndex(0);
-        let supplement = previous.supplement.as_ref().filter(|_| is_own);
+        let supplement = Some(&previous.supplement).filter(|_| is_own);
         // A copy of this cluster's data directories has the same id, but other objects.
         let has_own_objects = is_own
             && image.tiers.bucket.writers.contains(&previous.header.writer)

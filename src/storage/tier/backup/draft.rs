@@ -97,7 +97,7 @@ impl Draft {
             return Ok(None);
         }
         let secrets = key.filter(|_| !secrets.is_empty()).map(|key| SealedSecrets::seal(&secrets, &key)).transpose()?;
-        let supplement = Some(Supplement { offsets_ms: chosen.time_ms, ..supplement });
+        let supplement = Supplement { offsets_ms: chosen.time_ms, ..supplement };
         Ok(Some((Arc::new(Checkpoint { header, contents, secrets, supplement }), digest)))
     }
 }

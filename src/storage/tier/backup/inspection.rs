@@ -32,8 +32,9 @@ pub async fn inspect(
 ) -> Result<PartitionFindings, TierError> {
     let (objects, mut found) = (Objects::new(&client, id), PartitionFindings::default());
     let Some(stored) = entry.stored else { return Ok(found) };
+    let now_ms = clock::wall_ms();
     // A repair brings lost lists back, and retention then deletes their segments.
-    found.expired_bytes = retention.map_or(0, |retention| retention.certainly_expired_bytes(stored, clock::wall_ms()));
+    found.expired_bytes = retention.map_or(0, |retention| retention.certainly_expired_bytes(stored, now_ms));
     let manifest = match objects.manifest(stored.manifest).await {
         Ok(manifest) => manifest,
         Err(error) => return Ok(PartitionFindings { errors: vec![(error, entry.start..stored.end)], ..found }),
@@ -53,7 +54,8 @@ pub async fn inspect(
     }
     segments.extend(manifest.segments);
     segments.retain(|segment| segment.end > entry.start);
-    let listed = retention.map_or(0, |retention| expired_bytes(&segments, retention, clock::wall_ms()));
+    let bytes_of = |all: &[SegmentRef]| all.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+    let listed = retention.map_or(0, |it| bytes_of(it.expired(&segments, entry.start, bytes_of(&segments), now_ms)));
     found.expired_bytes = if found.errors.is_empty() { listed } else { listed.max(found.expired_bytes) };
 
     // A partition that is too large for one listing costs a request for each segment.
@@ -83,18 +85,4 @@ pub async fn inspect(
         }
     }
     Ok(found)
-}
-
-/// Returns the bytes of the oldest segments that are beyond the retention.
-fn expired_bytes(segments: &[SegmentRef], retention: Retention, now_ms: i64) -> u64 {
-    let total = segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add);
-    let mut left = total;
-    for segment in segments {
-        let behind = left.saturating_sub(segment.bytes);
-        if !retention.has_passed(segment.newest_ms, behind, now_ms) {
-            break;
-        }
-        left = behind;
-    }
-    total - left
 }

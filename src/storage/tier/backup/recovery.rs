@@ -109,7 +109,7 @@ async fn complete(bucket: &Bucket, image: &Image, number: u64, checkpoint: Check
 }
 
 async fn read_schemas(bucket: &Bucket, checkpoint: &Checkpoint) -> Result<Option<Schemas>, String> {
-    let Some(object) = checkpoint.schemas() else { return Ok(None) };
+    let Some(object) = checkpoint.supplement.schemas else { return Ok(None) };
     match object.read(bucket).await {
         Err(CheckpointError::Damaged(_)) => Ok(None),
         read => read.map(Some).map_err(|error| error.to_string()),

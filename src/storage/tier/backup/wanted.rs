@@ -13,7 +13,7 @@ pub struct WantedOffsets(Option<Vec<TopicOffsets>>);
 impl WantedOffsets {
     /// Takes the next checkpoint that was written since the sync began. Returns whether a restore gets all offsets.
     pub fn are_saved_in(&mut self, checkpoint: &Checkpoint) -> bool {
-        let Some(supplement) = &checkpoint.supplement else { return true };
+        let supplement = &checkpoint.supplement;
         if supplement.lacks_offsets {
             return false;
         }
@@ -49,7 +49,7 @@ mod tests {
             vec![TopicOffsets { group: "job".into(), topic: "in".into(), partitions }]
         };
         let newest_offsets = if saved == present { Vec::new() } else { offsets(present) };
-        let supplement = Some(Supplement { offsets_ms: Some(i64::MAX), newest_offsets, ..Supplement::default() });
+        let supplement = Supplement { offsets_ms: Some(i64::MAX), newest_offsets, ..Supplement::default() };
         let contents = Contents { offsets: [(0, offsets(saved))].into(), ..Contents::default() };
         Checkpoint { contents, supplement, ..Checkpoint::default() }
     }
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn a_silent_coordinator_may_have_newer_offsets() {
         let mut incomplete = checkpoint(5, 5);
-        incomplete.supplement.as_mut().unwrap().lacks_offsets = true;
+        incomplete.supplement.lacks_offsets = true;
         assert!(!WantedOffsets::default().are_saved_in(&incomplete));
     }
 }

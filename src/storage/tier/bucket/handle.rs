@@ -1,4 +1,4 @@
-//! A node's handle of the bucket: the bucket, its settings, and whether this node may write to it.
+//! A node's handle of the bucket: the client, its settings, and whether this node may write to it.
 
 use super::error::BucketError;
 use BucketError::*;
@@ -106,7 +106,7 @@ impl Bucket {
         self.config().segment_bytes.min(if self.config().is_segment_size_fixed { u64::MAX } else { affordable })
     }
 
-    /// Checks that this cluster owns the bucket, and that this node's bucket is that bucket.
+    /// Checks that this cluster owns the bucket, and that this node's URL leads to it.
     pub fn check_writable(&self, image: &Image) -> Result<(), BucketError> {
         match image.tiers.bucket.ownership {
             Ownership::Lost { to } => Err(BucketError::lost(image, to)),

@@ -1,4 +1,4 @@
-//! Proves that all nodes see one bucket.
+//! Proves that all nodes see the same bucket.
 //!
 //! The first controller writes a random id into the probe object and into the image. A copy of the bucket has that id
 //! too, but it lacks the checkpoints that were written since. So a node writes to the bucket, and drops records that

@@ -1,6 +1,7 @@
 //! Decides which records of a tiered partition have expired.
 
 use super::TierState;
+use crate::objects::manifest::SegmentRef;
 use highwater_ids::*;
 use highwater_log::partition::log::PartitionLog;
 use highwater_metadata::image::tiers::{TierSummary, TieredPartition};
@@ -17,6 +18,15 @@ impl Retention {
     pub fn has_passed(self, newest_ms: i64, bytes_behind: u64, now_ms: i64) -> bool {
         let is_old = self.ms >= 0 && now_ms.saturating_sub(newest_ms) > self.ms;
         is_old || u64::try_from(self.bytes).is_ok_and(|max| bytes_behind >= max)
+    }
+
+    /// Returns the oldest `segments` that end below `start` or have expired. `bytes` counts them and all later records.
+    pub fn expired(self, segments: &[SegmentRef], start: Offset, mut bytes: u64, now_ms: i64) -> &[SegmentRef] {
+        let is_expired = |segment: &&SegmentRef| {
+            bytes = bytes.saturating_sub(segment.bytes);
+            segment.end <= start || self.has_passed(segment.newest_ms, bytes, now_ms)
+        };
+        &segments[..segments.iter().take_while(is_expired).count()]
     }
 
     /// Returns the bytes that the summary alone shows to be expired: all, those of the oldest segment, or none.

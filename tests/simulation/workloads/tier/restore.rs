@@ -71,7 +71,7 @@ fn newest_number(bucket: &Bucket) -> u64 {
 fn expected_site(old: &Site, cluster: &Rc<Cluster>, newest: u64) -> Rc<Site> {
     let checkpoint = bucket::of(&cluster.shape.configs[URL_CONFIG], |bucket| {
         let written = (newest..).map_while(|number| stored::written_checkpoint(bucket, number));
-        written.take_while(|it| it.supplement.as_ref().is_some_and(|it| it.restored_from.is_none())).last()
+        written.take_while(|it| it.supplement.restored_from.is_none()).last()
     });
     let checkpoint = checkpoint.unwrap_or_else(|| fail("sync not kept", "there is no checkpoint"));
     let partitions = old.partitions.iter();

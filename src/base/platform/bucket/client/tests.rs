@@ -5,17 +5,8 @@ use crate::disk;
 fn in_directory(root: &std::path::Path) -> BucketClient {
     let (endpoint, region, key_id, secret_key, credentials_file, s3) = Default::default();
     let (location, timeout) = (Location::Directory(root.to_path_buf()), Duration::from_secs(60));
-    BucketClient::open(&BucketSettings {
-        location,
-        endpoint,
-        region,
-        key_id,
-        secret_key,
-        credentials_file,
-        s3,
-        timeout,
-    })
-    .unwrap()
+    let settings = BucketSettings { location, endpoint, region, key_id, secret_key, credentials_file, s3, timeout };
+    BucketClient::open(&settings).unwrap()
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ pub(crate) struct SavedSchemas {
 
 impl SavedSchemas {
     pub(crate) async fn read(bucket: &Bucket, source: &Source) -> Result<SavedSchemas, Status> {
-        let (mut state, damage) = match source.checkpoint.schemas() {
+        let (mut state, damage) = match source.checkpoint.supplement.schemas {
             None => (Schemas::default(), None),
             Some(object) => match object.read(bucket).await {
                 Err(error @ CheckpointError::Damaged(_)) => {

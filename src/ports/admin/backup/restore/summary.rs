@@ -22,11 +22,11 @@ pub(crate) fn of_cluster(
     request: &RestoreRequest,
 ) -> RestoreSummary {
     let mut summary = of_topic(url, source, plan);
-    let supplement = source.checkpoint.supplement.as_ref();
+    let supplement = &source.checkpoint.supplement;
     summary.users = secrets.users.len() as u64;
-    summary.offsets_ms = supplement.and_then(|supplement| supplement.offsets_ms).filter(|_| !request.newest_offsets);
+    summary.offsets_ms = supplement.offsets_ms.filter(|_| !request.newest_offsets);
     summary.warnings.extend(warnings(source, secrets, image, request));
-    if summary.groups > 0 || supplement.is_some_and(|supplement| supplement.lacks_offsets) {
+    if summary.groups > 0 || supplement.lacks_offsets {
         summary.warnings.extend(offset_warnings(source, request));
     }
     summary
@@ -91,9 +91,10 @@ pub(crate) fn stopped_uploads(topics: &[SavedTopic]) -> Option<String> {
 /// Tells which jobs repeat work, or may lose results.
 fn offset_warnings(source: &Source, request: &RestoreRequest) -> Vec<String> {
     const AHEAD: &str = "a job may skip inputs whose results the bucket lacks; reset such a group to an earlier time";
-    let Some(supplement) = source.checkpoint.supplement.as_ref().filter(|one| one.offsets_ms.is_some()) else {
+    let supplement = &source.checkpoint.supplement;
+    if supplement.offsets_ms.is_none() {
         return vec![format!("the checkpoint's offsets were not matched with its uploads, so {AHEAD}")];
-    };
+    }
     let behind = Vec::from_iter(BTreeSet::from_iter(supplement.newest_offsets.iter().map(|one| &one.group)));
     let (groups, new_groups) = (named("group", &behind), named("group", &supplement.new_groups));
     let warnings = [

@@ -8,14 +8,12 @@
 
 use super::contents::Contents;
 use super::error::CheckpointError;
-use super::schemas::SchemasObject;
 use super::secrets::SealedSecrets;
 use super::supplement::Supplement;
 use bytes::{Buf, BufMut, Bytes};
 use crc_fast::crc32_iscsi;
 use highwater_ids::{ClusterId, RaftIndex};
 use highwater_metadata::access::acl::{Acl, ResourceType};
-use highwater_metadata::image::mirrors::Mirrors;
 use highwater_metadata::raft::types::{SNAPSHOT_BYTES_MAX, decode, encode};
 use serde::Serialize;
 use std::io::{self, BufReader, BufWriter, Read};
@@ -47,8 +45,7 @@ pub struct Checkpoint {
     pub contents: Contents,
     /// `None` if the cluster has no secrets, or no key.
     pub secrets: Option<SealedSecrets>,
-    /// `None` in a checkpoint of release 0.4.
-    pub supplement: Option<Supplement>,
+    pub supplement: Supplement,
 }
 
 /// A supplement as the bucket has it.
@@ -61,18 +58,6 @@ struct StoredSupplement<'a> {
 }
 
 impl Checkpoint {
-    pub fn schemas(&self) -> Option<SchemasObject> {
-        self.supplement.as_ref()?.schemas
-    }
-
-    pub fn next_schema_id(&self) -> Option<i32> {
-        self.supplement.as_ref()?.next_schema_id
-    }
-
-    pub fn mirrors(&self) -> Option<&Mirrors> {
-        self.supplement.as_ref()?.mirrors.as_ref()
-    }
-
     pub fn encode(&self) -> Result<Vec<Bytes>, CheckpointError> {
         let Contents { cluster, topics, configs, acls, quotas, links, user_count, offsets } = &self.contents;
         let (roles, acls): (Vec<_>, Vec<_>) =
@@ -80,8 +65,7 @@ impl Checkpoint {
         // The tuple has the bytes of the struct.
         let contents = (cluster, topics, configs, acls, quotas, links, user_count, offsets);
         let plain = encode(&(contents, &self.secrets), BYTES_MAX).map_err(CheckpointError::encoding)?;
-        let supplement = self.supplement.as_ref().map(|supplement| StoredSupplement { supplement, role_acls: &roles });
-        let mut body = supplement.as_ref().map(encode_supplement).transpose()?.unwrap_or_default();
+        let mut body = encode_supplement(&StoredSupplement { supplement: &self.supplement, role_acls: &roles })?;
         body.extend(zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(CheckpointError::encoding)?);
         let mut head = [&MAGIC[..], &[VERSION]].concat();
         head.put_u128(self.header.owner.0.as_u128());
@@ -103,8 +87,10 @@ impl Checkpoint {
         let mut plain = Vec::new();
         decompress(body)?.read_to_end(&mut plain).map_err(CheckpointError::damaged)?;
         let (mut contents, secrets): (Contents, _) = decode(&plain, BYTES_MAX).map_err(CheckpointError::damaged)?;
-        let mut supplement = body.strip_prefix(&SKIPPABLE_FRAME).map(decode_supplement).transpose()?;
-        supplement.iter_mut().for_each(|supplement| contents.acls.append(&mut supplement.role_acls));
+        // Release 0.4 wrote no supplement. The default says that each of its facts is unknown.
+        let mut supplement =
+            body.strip_prefix(&SKIPPABLE_FRAME).map(decode_supplement).transpose()?.unwrap_or_default();
+        contents.acls.append(&mut supplement.role_acls);
         Ok(Checkpoint { header, contents, secrets, supplement })
     }
 }
@@ -160,7 +146,7 @@ mod tests {
         #[test]
         fn a_checkpoint_returns_whole_or_not_at_all(links: Vec<String>, time_ms: i64, place: prop::sample::Index) {
             let header = Header { time_ms, writer: Uuid::max(), ..Header::default() };
-            let supplement = (time_ms > 0).then(|| Supplement { new_groups: links.clone(), ..Supplement::default() });
+            let supplement = Supplement { new_groups: links.clone(), ..Supplement::default() };
             let contents = Contents { links, ..Contents::default() };
             let checkpoint = Checkpoint { header, contents, secrets: None, supplement };
             let mut bytes = checkpoint.encode().unwrap().concat();
@@ -188,7 +174,6 @@ mod tests {
         let (older, mut role) = (checkpoint.contents.clone(), checkpoint.contents.acls[0].clone());
         role.pattern.resource_type = ResourceType::Role;
         checkpoint.contents.acls.push(role);
-        checkpoint.supplement = Some(Supplement::default());
         let bytes = checkpoint.encode().unwrap().concat();
         let plain = zstd::decode_all(&bytes[HEADER_BYTES..]).unwrap();
         assert_eq!(decode::<(Contents, Option<SealedSecrets>)>(&plain, BYTES_MAX).unwrap().0, older);

@@ -12,9 +12,9 @@ use highwater_text::words::named;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Moves the starts of those groups to the oldest records, unless the operator `keeps_starts`. Returns a warning.
-pub fn set_back(contents: &mut Contents, supplement: Option<&Supplement>, keeps_starts: bool) -> Option<String> {
+pub fn set_back(contents: &mut Contents, supplement: &Supplement, keeps_starts: bool) -> Option<String> {
     // The newest offsets are later than these ends.
-    let ends = supplement.and_then(|it| it.untiered_ends.as_ref()).filter(|_| !keeps_starts);
+    let ends = supplement.untiered_ends.as_ref().filter(|_| !keeps_starts);
     let written = ends.map(|ends| BTreeSet::from_iter(ends.iter().map(|(id, _)| id.topic)));
     let may_have_letters = |topic: &SavedTopic| {
         written.as_ref().is_none_or(|it| it.contains(&topic.id))

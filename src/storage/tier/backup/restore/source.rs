@@ -43,8 +43,8 @@ impl Source {
                 newest => newest?,
             };
             let Some((number, checkpoint)) = newest else { break };
-            let contact = checkpoint.supplement.as_ref().map(|supplement| supplement.owner.clone());
-            let (newest, newest_schema_id) = (checkpoint.header, checkpoint.next_schema_id());
+            let contact = Some(checkpoint.supplement.owner.clone()).filter(|contact| !contact.url.is_empty());
+            let (newest, newest_schema_id) = (checkpoint.header, checkpoint.supplement.next_schema_id);
             let checkpoint = Arc::new(checkpoint);
             let (is_chosen, read_at_ms) = (false, clock::wall_ms());
             return Ok(Source {
@@ -69,7 +69,7 @@ impl Source {
         let (newest, state) = (Source::newest(bucket).await?, &image.tiers.bucket);
         let is_claimed = state.ownership == Ownership::Restoring && newest.is_ours(image);
         let begun = match is_claimed {
-            true => newest.checkpoint.supplement.as_ref().and_then(|supplement| supplement.restored_from),
+            true => newest.checkpoint.supplement.restored_from,
             false => state.read_only_checkpoint().filter(|_| state.is_restoring()),
         };
         if let Some(begun) = begun.filter(|begun| chosen.is_some_and(|chosen| chosen != *begun)) {
@@ -133,15 +133,15 @@ impl Source {
     /// Returns the checkpoint with which a restore takes the bucket: the same facts, with a new owner.
     pub fn as_claim(&self, owner: ClusterId, writer: Uuid, contact: OwnerContact) -> Checkpoint {
         let header = Header { owner, writer, index: RaftIndex(0), ..self.checkpoint.header };
-        let supplement = Some(Supplement {
+        let supplement = Supplement {
             owner: contact,
             restored_from: Some(self.number),
             next_schema_id: self.first_schema_id(),
             untiered_ends: None,
             mirrors: None,
             forks: Vec::new(),
-            ..self.checkpoint.supplement.clone().unwrap_or_default()
-        });
+            ..self.checkpoint.supplement.clone()
+        };
         Checkpoint { header, supplement, ..Checkpoint::clone(&self.checkpoint) }
     }
 
@@ -153,7 +153,7 @@ impl Source {
     /// Returns the first id for new schemas after a restore. The old cluster may have given out ids after its last
     /// checkpoint, and clients keep them.
     pub fn first_schema_id(&self) -> Option<i32> {
-        Some(id_after_loss(self.checkpoint.next_schema_id().max(self.newest_schema_id)?, self.read_at_ms))
+        Some(id_after_loss(self.checkpoint.supplement.next_schema_id.max(self.newest_schema_id)?, self.read_at_ms))
     }
 
     pub fn highest_number(&self) -> u64 {

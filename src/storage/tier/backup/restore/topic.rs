@@ -77,7 +77,7 @@ pub fn resumable(found: FoundHold, image: &Image) -> Option<Hold> {
 
 /// Returns the groups that had progress in the topic. An empty group goes with its last topic, so the image may lack it.
 pub fn saved_readers(source: &Source, topic: &str) -> BTreeSet<MarkedGroup> {
-    let newest = source.checkpoint.supplement.iter().flat_map(|it| &it.newest_offsets);
+    let newest = source.checkpoint.supplement.newest_offsets.iter();
     let all = source.checkpoint.contents.offsets.values().flatten().chain(newest);
     let reader = |it: &TopicOffsets| MarkedGroup {
         name: it.group.clone(),

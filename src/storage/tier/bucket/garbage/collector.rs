@@ -113,7 +113,7 @@ impl Collector {
         }
 
         self.topics.extend(written.map(|written| (written.number, topics_of(&written.checkpoint.contents))));
-        self.schemas.extend(written.map(|written| (written.number, written.checkpoint.schemas())));
+        self.schemas.extend(written.map(|written| (written.number, written.checkpoint.supplement.schemas)));
         let Some(entries) = self.read_kept(kept).await? else { return Ok(None) };
         if !image.schemas.is_empty() || last.is_none() {
             let needed = self.schemas.values().flatten().copied().collect();
@@ -139,7 +139,7 @@ impl Collector {
                 Err(CheckpointError::Damaged(_)) => return Ok(None),
                 read => read?,
             };
-            self.schemas.insert(*number, checkpoint.schemas());
+            self.schemas.insert(*number, checkpoint.supplement.schemas);
             let contents = checkpoint.contents;
             self.topics.insert(*number, topics_of(&contents));
             entries.get_or_insert_with(|| Arc::new(contents.tiered_partitions().collect()));
