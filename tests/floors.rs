@@ -1,6 +1,6 @@
 //! Checks that imports go only downward. A crate may depend only on crates of lower layers, which `src/lib.rs` draws.
-//! Inside a crate, no files import each other in a circle. Two more rules about the source are checked here, because
-//! the compiler cannot check them.
+//! Inside a crate of `src/` or `chaos/`, no files import each other in a circle. Three more rules about the source are
+//! checked here, because the compiler cannot check them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs;
@@ -69,7 +69,6 @@ fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The compiler cannot tell that an exported item is unused. This test notices it, unless the name is a common one.
 /// A log in JSON has the fields of a line beside its own keys, so such a field would give one key twice.
 #[test]
 fn no_field_of_a_log_line_has_the_name_of_a_key_of_the_log() {
@@ -82,6 +81,7 @@ fn no_field_of_a_log_line_has_the_name_of_a_key_of_the_log() {
     assert!(files.is_empty(), "rename the field in {files:?}");
 }
 
+/// The compiler cannot tell that an exported item is unused. This test notices it, unless the name is a common one.
 #[test]
 fn other_crates_name_each_public_function_and_constant() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -185,27 +185,26 @@ fn target(path: &str, from: &[String], files: &BTreeMap<Vec<String>, PathBuf>) -
 
 #[test]
 fn the_files_of_a_crate_do_not_import_each_other_in_circles() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut found = Vec::new();
-    rust_files(&src, &mut found);
-    let modules = |path: &PathBuf| -> Vec<String> {
-        let path = path.strip_prefix(&src).expect("below src").with_extension("");
-        let names = path.iter().skip(1).map(|name| name.to_string_lossy().into_owned());
-        names.filter(|name| name != "mod" && name != "lib").collect()
-    };
-    let is_test = |names: &Vec<String>| {
-        names.iter().any(|name| ["test", "golden", "stories"].iter().any(|word| name.contains(word)))
-    };
-    let files: BTreeMap<Vec<String>, PathBuf> = found
-        .into_iter()
-        .map(|path| (modules(&path), path))
-        .filter(|(names, _)| !names.is_empty() && !is_test(names))
-        .collect();
+    let of_broker = layers().into_iter().map(|(name, (directory, _))| format!("src/{directory}/{name}"));
+    let of_chaos = ["", "/checker", "/powercut", "/powercut/shim"].map(|name| format!("chaos{name}/src"));
+    let mut files: BTreeMap<Vec<String>, PathBuf> = BTreeMap::new();
+    for name in of_broker.chain(of_chaos) {
+        let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(&name), Vec::new());
+        rust_files(&root, &mut found);
+        for path in found {
+            let below = path.strip_prefix(&root).expect("in the crate").with_extension("");
+            let mut names = vec![name.clone()];
+            names.extend(below.iter().map(|module| module.to_string_lossy().into_owned()));
+            names.retain(|module| !["mod", "lib", "main"].contains(&module.as_str()));
+            if !names.iter().any(|module| module.contains("test") || module.contains("stories")) {
+                files.insert(names, path);
+            }
+        }
+    }
     let mut imports: BTreeMap<&Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
     for (names, path) in &files {
         let text = fs::read_to_string(path).expect("readable");
-        let targets = paths(&text).into_iter().filter_map(|path| target(&path, names, &files));
-        imports.insert(names, targets.filter(|target| target[0] == names[0]).collect());
+        imports.insert(names, paths(&text).into_iter().filter_map(|path| target(&path, names, &files)).collect());
     }
     assert!(imports.values().map(BTreeSet::len).sum::<usize>() > 500, "the test finds no imports");
     // A file that imports no other, or that no other imports, is in no circle. Without all of these, circles are left.

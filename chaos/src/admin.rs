@@ -6,7 +6,6 @@ pub mod proto {
 }
 
 use crate::cluster::layout::{Layout, NodeId, Port};
-use crate::workload::topics::REPLICAS;
 use proto::cluster_client::ClusterClient;
 use proto::topics_client::TopicsClient;
 use proto::{
@@ -17,6 +16,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
+/// Replicas of each partition, as in the broker's default.
+pub const REPLICAS: usize = 3;
 const CONNECT: Duration = Duration::from_millis(300);
 
 pub struct Admin {

@@ -146,7 +146,7 @@ pub fn run(
     let options = FaultOptions { kinds, nodes, voters, places: places.names.len(), small_disks, has_mirror };
     // The library slows the nodes a little, so it is loaded only where a fault needs it.
     let preload = library.filter(|_| options.kinds.iter().any(|kind| kind.needs_power_layer()));
-    let host = if layout.network_of.is_some() { network::HUB } else { "127.0.0.1" };
+    let host = if layout.network_of.is_some() { namespaces::HUB } else { "127.0.0.1" };
     let store = (mode == Mode::Tier).then(|| Store::start(host, seed)).transpose()?;
     let configs = workloads.iter().flat_map(|workload| workload.broker_configs());
     let configs = configs.chain(soak::SHORT_LIVES.iter().filter(|_| args.soak));

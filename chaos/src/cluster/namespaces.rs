@@ -6,6 +6,8 @@
 use crate::shell::run;
 use std::path::{Path, PathBuf};
 
+/// The hub's address, from which the clients connect.
+pub const HUB: &str = "10.77.0.254";
 /// The reason why a run without namespaces leaves a fault out.
 pub const NEEDED: &str = "it needs root and the command `ip` of iproute2";
 
@@ -55,7 +57,7 @@ pub fn make(pid: u32, host_numbers: impl Iterator<Item = u16>) -> anyhow::Result
     run(&format!("ip netns add {hub}"))?;
     run(&format!("ip -n {hub} link set lo up"))?;
     run(&format!("ip -n {hub} link add br0 type bridge"))?;
-    run(&format!("ip -n {hub} addr add {}/24 dev br0", super::network::HUB))?;
+    run(&format!("ip -n {hub} addr add {HUB}/24 dev br0"))?;
     run(&format!("ip -n {hub} link set br0 up"))?;
     for node in host_numbers {
         let name = of_node(pid, node);

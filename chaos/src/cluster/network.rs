@@ -1,12 +1,9 @@
 //! Cuts links. The cuts are plain sets of (from, to), which iptables in the nodes' namespaces puts into force.
 
 use super::layout::{Layout, NodeId, Site};
-use super::namespaces;
+use super::namespaces::{self, HUB};
 use crate::shell::run;
 use std::collections::BTreeSet;
-
-/// The hub's address, from which the clients connect.
-pub const HUB: &str = "10.77.0.254";
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

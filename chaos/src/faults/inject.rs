@@ -2,8 +2,8 @@
 
 use super::plan::{Calls, Fault};
 use super::power::PowerCut;
-use crate::admin::Admin;
 use crate::admin::proto::{DescribeClusterResponse, Liveness, QuorumMember};
+use crate::admin::{Admin, REPLICAS};
 use crate::chance::Random;
 use crate::cluster::cli::Cli;
 use crate::cluster::disk::{self, Damage};
@@ -14,7 +14,7 @@ use crate::history::Place;
 use crate::mode::Mode;
 use crate::store::{Outage, Store};
 use crate::workload::progress::Progress;
-use crate::workload::topics::{Places, REPLICAS};
+use crate::workload::topics::Places;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,11 +1,11 @@
 //! Plans the faults: which ones, on which nodes, when and for how long. The same seed gives the same plan.
 
 use super::kind::Kind;
+use crate::admin::REPLICAS;
 use crate::chance::Random;
 use crate::cluster::layout::{NodeId, Site};
 use crate::cluster::network::{Cuts, from_other_cluster, one_way, ring, split};
 use crate::store::Outage;
-use crate::workload::topics::REPLICAS;
 
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,6 @@ use rdkafka::topic_partition_list::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Replicas of each partition, as in the broker's default.
-pub const REPLICAS: usize = 3;
-
 const PAGE_CACHE: (&str, &str) = ("highwater.durability", "page-cache");
 
 /// The topics of the plain workload.

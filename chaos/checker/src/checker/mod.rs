@@ -15,6 +15,7 @@
 
 mod copies;
 mod group;
+mod judge;
 mod owners;
 mod polls;
 mod queue;
@@ -28,5 +29,6 @@ mod verdict;
 mod tests;
 
 pub use copies::{compare, compare_uploaded};
+pub use judge::{check, check_so_far};
 pub use table::are_compacted;
-pub use verdict::{Anomaly, Counts, Kind, Verdict, check, check_so_far};
+pub use verdict::{Anomaly, Counts, Kind, Verdict};

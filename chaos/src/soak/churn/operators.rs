@@ -2,11 +2,10 @@
 
 use super::producers;
 use super::visitor::{TOPIC, Visitor, unless};
-use crate::admin::Admin;
+use crate::admin::{Admin, REPLICAS};
 use crate::cluster::layout::Port;
 use crate::cluster::views;
 use crate::soak::http;
-use crate::workload::topics::REPLICAS;
 use anyhow::{Context, ensure};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

@@ -1,7 +1,7 @@
 //! Reads: fetches of consumers and followers, parked fetches, and the flushes of fetched records.
 
 use super::actions::{after, has, number};
-use super::world::{World, error_name, values};
+use super::world::{ParkedFetch, World, error_name, values};
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::partition::flush::sync_all;
@@ -12,23 +12,6 @@ use crate::watcher::Watcher;
 use highwater_ids::*;
 use highwater_log::damage::Damage;
 use highwater_log::disk::flusher::Flushable;
-use std::sync::Arc;
-
-/// A fetch that found nothing and waits at a broker for a change.
-pub(crate) struct ParkedFetch {
-    at: Arc<Partition>,
-    watcher: Arc<Watcher>,
-    request: ReadRequest,
-    /// The follower that sent the fetch; `None` for a consumer.
-    follower: Option<(i32, Arc<Partition>)>,
-    high_watermark: Offset,
-}
-
-impl ParkedFetch {
-    pub(crate) fn is_at(&self, partition: &Arc<Partition>) -> bool {
-        Arc::ptr_eq(&self.at, partition)
-    }
-}
 
 type Answer = Result<ReadOutcome, PartitionError>;
 

@@ -1,15 +1,15 @@
 //! The cluster in which scripts play: an image, and nodes that see it when the script says so.
 
-use super::fetches::ParkedFetch;
 use crate::config::{ReplicaConfig, log_config};
 use crate::context::ReplicaContext;
 use crate::error::PartitionError;
 use crate::partition::flush::sync_all;
 use crate::partition::{IntegrityEvent, Partition, Proposed, TaskQueues, TaskReceivers};
 use crate::reconcile::folders::{is_assigned, strays};
-use crate::request::{HighWatermarkWait, TransactionGuard};
+use crate::request::{HighWatermarkWait, ReadRequest, TransactionGuard};
 use crate::status::RoleSnapshot;
 use crate::testing::{id, topic_config};
+use crate::watcher::Watcher;
 use bytes::Bytes;
 use highwater_config::topic::Durability;
 use highwater_ids::*;
@@ -68,6 +68,16 @@ pub(crate) struct Machine {
     pub holds_flushes: bool,
     /// A flush that has begun and not ended.
     pub flush: Option<FlushTask>,
+}
+
+/// A fetch that found nothing and waits at a broker for a change.
+pub(crate) struct ParkedFetch {
+    pub at: Arc<Partition>,
+    pub watcher: Arc<Watcher>,
+    pub request: ReadRequest,
+    /// The follower that sent the fetch; `None` for a consumer.
+    pub follower: Option<(i32, Arc<Partition>)>,
+    pub high_watermark: Offset,
 }
 
 pub(crate) struct World {
@@ -313,7 +323,7 @@ impl World {
         node.flusher.stop();
         let (_, closed) = partition.stop(clean);
         machine.clean = clean && closed.is_ok();
-        self.parked.retain(|parked| clean || !parked.is_at(&partition));
+        self.parked.retain(|parked| clean || !Arc::ptr_eq(&parked.at, &partition));
         drop((partition, node, queues, receivers, logs));
         said
     }
