@@ -143,6 +143,33 @@ fn versions_are_registered_compared_and_deleted_through_any_node() {
 }
 
 #[test]
+fn paths_and_methods_are_read_leniently_and_refused_in_json() {
+    let (api, none) = (Api::start("schemas-paths", 1, &[]), || Value::Null);
+    api.gives("POST //subjects//a%2Fb%252F/%76ersions/", avro(ORDER), json!({ "id": 1 }));
+    api.gives("POST /contexts/e%75/subjects/a/versions", avro(ORDER), json!({ "id": 1 }));
+    api.shows("/subjects", json!([":.eu:a", "a/b%2F"]));
+    api.shows("/%63ontexts/:.eu:/subjects", json!([":.eu:a"]));
+    api.shows("/contexts/.eu/subjects/:.:a%2Fb%252F/versions/%20LATEST", json!({ "subject": "a/b%2F" }));
+    api.gives("PUT /contexts/.eu/mode", json!({ "mode": "READONLY" }), json!({ "mode": "READONLY" }));
+    api.shows("/mode/:.eu:", json!({ "mode": "READONLY" }));
+    api.shows("/associations/resources", json!([]));
+    api.gives("POST /contexts/.eu", none(), json!({}));
+    api.refuses("DELETE /contexts/.eu/", none(), 42_211);
+    assert_eq!(api.send("HEAD /subjects", &none()), (200, json!("")));
+
+    for request in ["PUT /subjects", "PATCH /config", "BREW /", "POST /schemas/ids/x", "GET /contexts/a/contexts/b"] {
+        assert_eq!(api.refuses(request, none(), 405), "HTTP 405 Method Not Allowed");
+    }
+    for request in ["GET /Subjects", "GET /subjects%2Fa", "GET /config/a/b", "PATCH /nothing", "OPTIONS *"] {
+        assert_eq!(api.refuses(request, none(), 404), "HTTP 404 Not Found");
+    }
+    api.refuses("PATCH /nothing/%ff", none(), 400);
+    api.refuses("DELETE /subjects/unknown/versions/0", none(), 42_202);
+    assert_eq!(api.refuses("GET /schemas/ids/x/schema", none(), 40_403), "Schema x not found");
+    assert_eq!(api.refuses("GET /schemas/guids/1", none(), 40_403), "Schema 1 not found");
+}
+
+#[test]
 fn references_contexts_modes_and_contracts_work_as_clients_expect() {
     let (api, none) = (Api::start("schemas-features", 1, &[]), || Value::Null);
     let protobuf = |text: &str, references: Value| json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; {text}"), "references": references });
