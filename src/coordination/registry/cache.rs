@@ -10,6 +10,7 @@ use highwater_schema::Schema;
 use highwater_schema::breaks::Direction;
 use highwater_schema::flaw::Flaw;
 use highwater_schema::source::{Format, Import};
+use lru::LruCache;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LEASED_VALUE_BYTES_MIN: usize = 8 << 10;
 
 /// The purpose for which a schema is needed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A comparison or a response. Such schemas leave first.
     Request,
@@ -149,40 +150,36 @@ struct Recent<T> {
     state: Mutex<State<T>>,
 }
 
+/// The order of eviction does not depend on hashes, so a simulated run repeats.
 struct State<T> {
-    entries: BTreeMap<Arc<[u8]>, Entry<T>>,
-    /// The keys by their ranks. The first leaves first.
-    order: BTreeMap<Rank, Arc<[u8]>>,
-    accesses: u64,
+    for_requests: LruCache<Box<[u8]>, Entry<T>>,
+    for_records: LruCache<Box<[u8]>, Entry<T>>,
     bytes: usize,
 }
-
-/// The purpose and the number of an entry's last access.
-type Rank = (Purpose, u64);
 
 struct Entry<T> {
     value: T,
     lease: Lease,
-    rank: Rank,
     needed_at: Instant,
 }
 
 impl<T: Clone> Recent<T> {
     fn new(pool: &Arc<Pool>, quarters: usize) -> Recent<T> {
-        let state = State { entries: BTreeMap::new(), order: BTreeMap::new(), accesses: 0, bytes: 0 };
+        let state = State { for_requests: LruCache::unbounded(), for_records: LruCache::unbounded(), bytes: 0 };
         Recent { pool: pool.clone(), quarters, state: Mutex::new(state) }
     }
 
     fn get(&self, key: &[u8], (purpose, now): Need) -> Option<T> {
-        let State { entries, order, accesses, .. } = &mut *self.state.lock();
-        let entry = entries.get_mut(key)?;
-        // A request must not take the protection from a schema in use.
-        if purpose >= entry.rank.0 {
-            *accesses += 1;
-            let key = order.remove(&entry.rank).expect("each entry has a rank");
-            (entry.rank, entry.needed_at) = ((purpose, *accesses), now);
-            order.insert(entry.rank, key);
+        let State { for_requests, for_records, .. } = &mut *self.state.lock();
+        if purpose == Purpose::Request {
+            // A request must not take the protection from a schema in use.
+            return for_requests.get(key).or_else(|| for_records.peek(key)).map(|entry| entry.value.clone());
         }
+        let entry = match for_records.get_mut(key) {
+            Some(entry) => entry,
+            None => for_requests.pop_entry(key).map(|(key, entry)| for_records.get_or_insert_mut(key, || entry))?,
+        };
+        entry.needed_at = now;
         Some(entry.value.clone())
     }
 
@@ -190,12 +187,10 @@ impl<T: Clone> Recent<T> {
     fn put(&self, key: &[u8], value: T, bytes: usize, (purpose, now): Need) -> usize {
         let (lease, mut state) = (self.pool.charge(bytes + key.len() + ENTRY_BYTES), self.state.lock());
         // Another thread may have parsed the same schema.
-        if !state.entries.contains_key(key) {
-            state.accesses += 1;
+        if !state.for_requests.contains(key) && !state.for_records.contains(key) {
             state.bytes += lease.bytes();
-            let (key, rank) = (Arc::<[u8]>::from(key), (purpose, state.accesses));
-            state.order.insert(rank, key.clone());
-            state.entries.insert(key, Entry { value, lease, rank, needed_at: now });
+            let entries = if purpose == Purpose::Request { &mut state.for_requests } else { &mut state.for_records };
+            entries.put(key.into(), Entry { value, lease, needed_at: now });
         }
         drop(state);
         self.trim(now)
@@ -205,20 +200,20 @@ impl<T: Clone> Recent<T> {
     fn trim(&self, now: Instant) -> usize {
         // Freeing many schemas takes a while, so they are dropped after the lock.
         let (mut dropped, mut in_use) = (Vec::new(), 0);
-        let (mut state, limit) = (self.state.lock(), self.pool.limit());
-        while let Some((&first, key)) =
-            state.order.first_key_value().filter(|_| state.bytes > limit / 4 * self.quarters)
-        {
-            let is_in_use = first.0 == Purpose::Records && now < state.entries[key].needed_at + IN_USE_TIME;
-            // Producers take turns, so the oldest schema is needed next. The newest stays for its present user.
-            let second_newest = state.order.keys().nth_back(1).filter(|_| state.bytes > limit * IN_USE_FACTOR);
-            let Some(rank) = (if is_in_use { second_newest.copied() } else { Some(first) }) else { break };
-            let entry = state.order.remove(&rank).and_then(|key| state.entries.remove(&key));
-            state.bytes -= entry.as_ref().expect("each rank has an entry").lease.bytes();
-            in_use += usize::from(is_in_use);
+        let (State { for_requests, for_records, bytes }, limit) = (&mut *self.state.lock(), self.pool.limit());
+        while *bytes > limit / 4 * self.quarters {
+            let is_idle = for_records.peek_lru().is_some_and(|(_, entry)| now >= entry.needed_at + IN_USE_TIME);
+            let unused = for_requests.pop_lru().or_else(|| is_idle.then(|| for_records.pop_lru())?);
+            let evicted = unused.or_else(|| {
+                // Producers take turns, so the oldest schema is needed next. The newest stays for its present user.
+                let second_newest = for_records.iter().nth(1).filter(|_| *bytes > limit * IN_USE_FACTOR)?.0.clone();
+                in_use += 1;
+                for_records.pop_entry(&second_newest)
+            });
+            let Some((_, entry)) = evicted else { break };
+            *bytes -= entry.lease.bytes();
             dropped.push(entry);
         }
-        drop(state);
         in_use
     }
 }
@@ -252,6 +247,15 @@ mod tests {
         round(&cache, 0..1_000, (Purpose::Request, now));
         assert_eq!(round(&cache, 0..80, (Purpose::Records, now)), (0, 0));
         assert_eq!((cache.trim(now + IN_USE_TIME), cache.pool.used()), (0, cache.pool.limit()));
+    }
+
+    #[test]
+    fn a_record_protects_a_schema_that_a_request_has_brought() {
+        let (cache, now) = (cache(), clock::now());
+        assert_eq!(round(&cache, 0..1, (Purpose::Request, now)), (1, 0));
+        assert_eq!(round(&cache, 0..1, (Purpose::Records, now)), (0, 0));
+        assert_eq!(round(&cache, 0..100, (Purpose::Request, now)), (99, 0));
+        assert_eq!(round(&cache, 0..1, (Purpose::Request, now)), (0, 0));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The reasons for which the registry refuses a request. `registry_api` and `admin` give each its code.
+//! The reasons for which the registry refuses a request. `rest` and `admin` give each its code.
 
 use highwater_metadata::schemas::edits::EditRefusal;
 use highwater_schema::flaw::Flaw;

@@ -1,7 +1,6 @@
 //! Puts changes, denials and failed logins into the audit log.
 
 use super::response::Reply;
-use super::route::{Route, Setting, Verb};
 use highwater_security::audit::entry::{Class, Entry};
 use highwater_security::audit::log::AuditLog;
 use highwater_security::identity::{Identity, Proof};
@@ -9,25 +8,12 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-/// Returns the name of a route that changes something.
-pub(crate) fn change_of(route: &Route) -> Option<&'static str> {
-    Some(match route {
-        Route::Register(_) => "Registry/Register",
-        Route::Delete(..) => "Registry/Delete",
-        Route::DeleteContext(_) => "Registry/DeleteContext",
-        Route::Setting(Setting::Config, Verb::Put, _) => "Registry/SetConfig",
-        Route::Setting(Setting::Config, Verb::Delete, _) => "Registry/DeleteConfig",
-        Route::Setting(Setting::Mode, Verb::Put, _) => "Registry/SetMode",
-        Route::Setting(Setting::Mode, Verb::Delete, _) => "Registry/DeleteMode",
-        _ => return None,
-    })
-}
-
 /// The facts of a request that its line needs.
 pub(crate) struct Audited<'a> {
     pub identity: &'a Identity,
     pub from: SocketAddr,
-    pub route: &'a Route,
+    /// The name of the change, or `None` for a read.
+    pub change: Option<&'static str>,
     /// The path and the query.
     pub target: &'a str,
 }
@@ -35,7 +21,7 @@ pub(crate) struct Audited<'a> {
 impl Audited<'_> {
     /// `made` describes the change, and is `None` if there was none, as when a known schema is registered again.
     pub(crate) fn write(&self, log: &AuditLog, reply: &Reply, made: Option<Value>) {
-        let (method, status) = (change_of(self.route), reply.as_ref().err().map(|failure| failure.status()));
+        let (method, status) = (self.change, reply.as_ref().err().map(|failure| failure.status()));
         let class = match status {
             Some(StatusCode::FORBIDDEN) => Class::Denied,
             _ if method.is_none() => return,

@@ -4,17 +4,48 @@ use super::response::Failure;
 use crate::access::Access;
 use crate::content::Entry;
 use crate::error::Outcome;
-use crate::names::qualified;
+use crate::names::{Version, context_named, qualified};
 use crate::view::{Found, Shown, View};
+use axum::extract::RawPathParams;
 use bytes::Bytes;
+use highwater_schema::framing::SchemaId;
 use serde::de::DeserializeOwned;
 
 pub(crate) struct Call {
     pub access: Access,
-    /// The context that the path begins with.
-    pub context: Option<String>,
+    pub path: PathParams,
     pub query: Vec<(String, String)>,
     pub body: Bytes,
+}
+
+/// The parameters in the path of a request.
+#[derive(Clone)]
+pub(crate) struct PathParams {
+    /// The context that the path begins with.
+    context: Option<String>,
+    /// The subject or the context that the request is about, in its stored form.
+    pub subject: String,
+    pub version: Option<Version>,
+    pub id: Option<SchemaId>,
+}
+
+impl PathParams {
+    pub(crate) fn parse(context: Option<String>, params: &RawPathParams) -> Result<PathParams, Failure> {
+        let named = |name| qualified(context.as_deref().unwrap_or_default(), name);
+        let (mut subject, mut version, mut id) = (named(""), None, None);
+        for (name, text) in params {
+            let not_found = || Failure::new(40_403, format!("Schema {text:.60} not found"));
+            match name {
+                "subject" => subject = named(text),
+                "context" => subject = context_named(text),
+                "version" => version = Some(Version::parse(text)?),
+                "id" => id = Some(SchemaId::Number(text.parse().map_err(|_| not_found())?)),
+                "guid" => id = Some(SchemaId::Guid(text.parse().map_err(|_| not_found())?)),
+                _ => {}
+            }
+        }
+        Ok(PathParams { context, subject, version, id })
+    }
 }
 
 impl Call {
@@ -36,14 +67,14 @@ impl Call {
 
     /// Returns a parameter that names a subject or a context, or else the path's context.
     pub(crate) fn scope(&self, name: &str) -> String {
-        qualified(self.context.as_deref().unwrap_or_default(), self.all(name).next().unwrap_or_default())
+        qualified(self.path.context.as_deref().unwrap_or_default(), self.all(name).next().unwrap_or_default())
     }
 
     /// Returns the prefix of a list's subjects. Without one, and without a context, a list covers all contexts.
     pub(crate) fn prefix(&self) -> String {
         match self.all("subjectPrefix").next() {
-            None if self.context.is_none() => ":*:".into(),
-            Some(prefix) if prefix.starts_with(":*:") => match &self.context {
+            None if self.path.context.is_none() => ":*:".into(),
+            Some(prefix) if prefix.starts_with(":*:") => match &self.path.context {
                 Some(context) => format!("{context}{}", &prefix[3..]),
                 None => prefix.into(),
             },

@@ -1,14 +1,13 @@
 //! The schema listener: the REST API that Confluent's clients speak.
 //!
 //! ```text
-//! server: a connection ─→ login: its principal ─→ route: the path ─→ handler ─┬→ subjects ─┐
-//!                                                                             ├→ schemas ──┼→ registry
-//!         response ←─ audit ←─────────────────────────────────────────────────┴→ settings ─┘
+//! server: a connection ─→ login: its principal ─→ route: the path ─→ call ─┬→ subjects ─┐
+//!                                                                          ├→ schemas ──┼→ registry
+//!         response ←─ audit ←──────────────────────────────────────────────┴→ settings ─┘
 //! ```
 
 mod audit;
 mod call;
-mod handler;
 mod login;
 mod refusals;
 mod response;

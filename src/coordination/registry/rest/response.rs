@@ -7,14 +7,17 @@ use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const UNAUTHENTICATED: u32 = 401;
 
 /// The body of a success, or an error.
 pub(crate) type Reply = Result<Vec<u8>, Failure>;
 
-#[derive(Debug)]
+/// The body of a response, and the description of the change if there was one.
+pub(crate) type Changed = Result<(Vec<u8>, Option<Value>), Failure>;
+
+#[derive(Clone, Debug)]
 pub(crate) struct Failure {
     /// The status of HTTP, or that with two further digits.
     pub code: u32,

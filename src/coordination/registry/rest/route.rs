@@ -1,185 +1,158 @@
-//! Reads the method and the path of a request.
+//! The table of routes.
+//!
+//! A schema that is found never changes, so its read asks no other node. Lists, settings and latest versions do change,
+//! so their reads catch up with the controller first.
 
-use super::response::Failure;
-use crate::names::{Version, context_named, qualified};
-use highwater_schema::framing::SchemaId;
-use hyper::Method;
+use super::call::{Call, PathParams};
+use super::response::{Changed, Failure, Reply, body};
+use super::schemas::{self, SchemaPart};
+use super::settings::{self, Setting};
+use super::subjects::{self, VersionPart};
+use crate::Registry;
+use crate::error::Outcome;
+use crate::names::context_named;
+use crate::view::View;
+use axum::body::Body;
+use axum::extract::RawPathParams;
+use axum::handler::Handler;
+use axum::response::Response;
+use axum::routing::{delete, get, post};
+use axum::{Extension, Router};
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+use hyper::{Method, Request, StatusCode};
 use percent_encoding::percent_decode_str;
+use serde_json::json;
+use std::future::ready;
+use std::sync::Arc;
+use tower::ServiceExt;
 
-/// Subjects and scopes are in their stored form.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Route {
-    /// A response that never changes.
-    Fixed(&'static str),
-    ClusterId,
-    Release,
-    /// An id above all that were given out. A cluster that copies this one begins far above it.
-    NextId,
-    Contexts,
-    DeleteContext(String),
-    Subjects,
-    Lookup(String),
-    Versions(String),
-    Register(String),
-    Version(String, Version, VersionPart),
-    WithMetadata(String),
-    Delete(String, Option<Version>),
-    Test(String, Option<Version>),
-    Schemas,
-    Schema(SchemaId, SchemaPart),
-    Setting(Setting, Verb, String),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum VersionPart {
-    Whole,
-    Text,
-    Referrers,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum SchemaPart {
-    Whole,
-    Text,
-    Subjects,
-    Versions,
-    Ids,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Setting {
-    Config,
-    Mode,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Verb {
-    Get,
-    Post,
-    Put,
-    Delete,
-}
-
-/// Returns the route, and the context that the path begins with, as in `/contexts/.eu/subjects`.
-pub(crate) fn parse(method: &Method, path: &str) -> Result<(Route, Option<String>), Failure> {
-    // A subject may hold an encoded slash, so the path is split first.
-    let segments =
-        path.split('/').filter(|segment| !segment.is_empty()).map(|segment| percent_decode_str(segment).decode_utf8());
-    let segments = segments.collect::<Result<Vec<_>, _>>().map_err(|_| Failure::new(400, "The path is not UTF-8."))?;
-    let segments = Vec::from_iter(segments.iter().map(AsRef::as_ref));
-    let (context, rest) = match segments[..] {
-        ["contexts", label, ref rest @ ..] if !rest.is_empty() || method != Method::DELETE => {
-            (Some(context_named(label)), rest)
-        }
-        ref all => (None, all),
+pub(crate) fn router() -> Router {
+    let fixed = |text: &'static str| read(move |_, _| ready(Ok(text.into())));
+    let schema = |part| get(read(move |registry, call| schemas::get(registry, call, part)));
+    let version = |part| get(read(move |registry, call| subjects::get(registry, call, part)));
+    let setting = |setting, set_name, delete_name| {
+        get(refreshed(move |view, call| settings::get(view, call, setting)))
+            .put(change(set_name, move |registry, call| settings::change(registry, call, setting, Method::PUT)))
+            .delete(change(delete_name, move |registry, call| {
+                settings::change(registry, call, setting, Method::DELETE)
+            }))
     };
-    let verbs = [
-        (Method::GET, Verb::Get),
-        (Method::HEAD, Verb::Get),
-        (Method::POST, Verb::Post),
-        (Method::PUT, Verb::Put),
-        (Method::DELETE, Verb::Delete),
-    ];
-    let find = |verb| find(verb, context.as_deref().unwrap_or_default(), rest);
-    match verbs.iter().find(|(known, _)| known == method).and_then(|(_, verb)| find(*verb)) {
-        Some(route) => Ok((route?, context)),
-        None if verbs.iter().any(|(_, verb)| find(*verb).is_some()) => {
-            Err(Failure::new(405, "HTTP 405 Method Not Allowed"))
-        }
-        None => Err(Failure::new(404, "HTTP 404 Not Found")),
-    }
-}
-
-fn find(verb: Verb, context: &str, segments: &[&str]) -> Option<Result<Route, Failure>> {
-    use Verb::*;
-    let named = |name: &str| qualified(context, name);
-    let with_version =
-        |text: &str, route: &dyn Fn(Version) -> Route| Some(Version::parse(text).map(route).map_err(Failure::from));
-    let schema = |id: Option<SchemaId>, text: &str, part| {
-        Some(
-            id.map(|id| Route::Schema(id, part))
-                .ok_or_else(|| Failure::new(40_403, format!("Schema {text:.60} not found"))),
-        )
-    };
-    Some(Ok(match (verb, segments) {
-        (Get | Post, []) => Route::Fixed("{}"),
-        (Get, ["schemas", "types"]) => Route::Fixed(r#"["JSON","PROTOBUF","AVRO"]"#),
+    let config = setting(Setting::Config, "Registry/SetConfig", "Registry/DeleteConfig");
+    let mode = setting(Setting::Mode, "Registry/SetMode", "Registry/DeleteMode");
+    let registration = change("Registry/Register", subjects::register);
+    let deletion = change("Registry/Delete", subjects::delete);
+    let release = json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "highwater" });
+    Router::new()
+        .route("/", get(fixed("{}")).post(fixed("{}")))
+        .route("/subjects", get(refreshed(subjects::list)))
+        .route("/subjects/{subject}", post(read(subjects::lookup)).delete(deletion.clone()))
+        .route("/subjects/{subject}/metadata", get(refreshed(subjects::with_metadata)))
+        .route("/subjects/{subject}/versions", get(refreshed(subjects::versions)).post(registration))
+        .route("/subjects/{subject}/versions/{version}", version(VersionPart::Whole).delete(deletion))
+        .route("/subjects/{subject}/versions/{version}/schema", version(VersionPart::Text))
+        .route("/subjects/{subject}/versions/{version}/referencedby", version(VersionPart::Referrers))
+        .route("/compatibility/subjects/{subject}/versions", post(read(subjects::test)))
+        .route("/compatibility/subjects/{subject}/versions/{version}", post(read(subjects::test)))
+        .route("/schemas", get(refreshed(schemas::list)))
+        .route("/schemas/types", get(fixed(r#"["JSON","PROTOBUF","AVRO"]"#)))
+        .route("/schemas/ids/{id}", schema(SchemaPart::Whole))
+        .route("/schemas/ids/{id}/schema", schema(SchemaPart::Text))
+        .route("/schemas/ids/{id}/subjects", schema(SchemaPart::Subjects))
+        .route("/schemas/ids/{id}/versions", schema(SchemaPart::Versions))
+        .route("/schemas/guids/{guid}", schema(SchemaPart::Whole))
+        .route("/schemas/guids/{guid}/ids", schema(SchemaPart::Ids))
+        .route("/config", config.clone())
+        .route("/config/{subject}", config)
+        .route("/mode", mode.clone())
+        .route("/mode/{subject}", mode)
+        .route("/contexts", get(refreshed(settings::contexts)))
+        .route("/contexts/{context}", delete(change("Registry/DeleteContext", settings::delete_context)))
         // Serializers ask first whether a topic is tied to another subject than the usual one.
-        (Get, ["associations", "resources", ..]) => Route::Fixed("[]"),
-        (Get, ["v1", "metadata", "id"]) => Route::ClusterId,
-        (Get, ["v1", "metadata", "version"]) => Route::Release,
-        (Get, ["v1", "metadata", "next-id"]) => Route::NextId,
-        (Get, ["contexts"]) => Route::Contexts,
-        (Delete, ["contexts", label]) => Route::DeleteContext(context_named(label)),
-        (Get, ["subjects"]) => Route::Subjects,
-        (Post, ["subjects", name]) => Route::Lookup(named(name)),
-        (Delete, ["subjects", name]) => Route::Delete(named(name), None),
-        (Get, ["subjects", name, "metadata"]) => Route::WithMetadata(named(name)),
-        (Get, ["subjects", name, "versions"]) => Route::Versions(named(name)),
-        (Post, ["subjects", name, "versions"]) => Route::Register(named(name)),
-        (Delete, ["subjects", name, "versions", text]) => {
-            return with_version(text, &|version| Route::Delete(named(name), Some(version)));
-        }
-        (Get, ["subjects", name, "versions", text, rest @ ..]) => {
-            let part = match rest {
-                [] => VersionPart::Whole,
-                ["schema"] => VersionPart::Text,
-                ["referencedby"] => VersionPart::Referrers,
-                _ => return None,
-            };
-            return with_version(text, &|version| Route::Version(named(name), version, part));
-        }
-        (Post, ["compatibility", "subjects", name, "versions"]) => Route::Test(named(name), None),
-        (Post, ["compatibility", "subjects", name, "versions", text]) => {
-            return with_version(text, &|version| Route::Test(named(name), Some(version)));
-        }
-        (Get, ["schemas"]) => Route::Schemas,
-        (Get, ["schemas", "ids", text, rest @ ..]) => {
-            let part = match rest {
-                [] => SchemaPart::Whole,
-                ["schema"] => SchemaPart::Text,
-                ["subjects"] => SchemaPart::Subjects,
-                ["versions"] => SchemaPart::Versions,
-                _ => return None,
-            };
-            return schema(text.parse().ok().map(SchemaId::Number), text, part);
-        }
-        (Get, ["schemas", "guids", text, rest @ ..]) if matches!(rest, [] | ["ids"]) => {
-            return schema(
-                text.parse().ok().map(SchemaId::Guid),
-                text,
-                if rest.is_empty() { SchemaPart::Whole } else { SchemaPart::Ids },
-            );
-        }
-        (Get | Put | Delete, [word @ ("config" | "mode"), rest @ ..]) if rest.len() < 2 => {
-            let setting = if *word == "config" { Setting::Config } else { Setting::Mode };
-            Route::Setting(setting, verb, named(rest.first().unwrap_or(&"")))
-        }
-        _ => return None,
-    }))
+        .route("/associations/resources", get(fixed("[]")))
+        .route("/associations/resources/{*resource}", get(fixed("[]")))
+        .route("/v1/metadata/id", get(read(cluster_id)))
+        .route("/v1/metadata/version", get(read(move |_, _| ready(Ok(body(&release))))))
+        .route("/v1/metadata/next-id", get(refreshed(next_id)))
+        .with_state(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_may_have_a_context_an_encoded_slash_and_a_slash_at_its_end() {
-        let route = |method, path| parse(&method, path).map(|(route, _)| route).map_err(|failure| failure.code);
-        assert_eq!(route(Method::POST, "/subjects/a%2Fb.proto/versions/"), Ok(Route::Register("a/b.proto".into())));
-        assert_eq!(route(Method::POST, "/contexts/eu/subjects/a"), Ok(Route::Lookup(":.eu:a".into())));
-        assert_eq!(route(Method::POST, "/contexts/.eu/subjects/:.:a"), Ok(Route::Lookup("a".into())));
-        assert_eq!(
-            route(Method::GET, "/contexts/:.eu:/mode"),
-            Ok(Route::Setting(Setting::Mode, Verb::Get, ":.eu:".into()))
-        );
-        assert_eq!(
-            route(Method::GET, "/subjects/a/versions/-1"),
-            Ok(Route::Version("a".into(), Version::Latest, VersionPart::Whole))
-        );
-        assert_eq!(route(Method::GET, "/subjects/a/versions/0"), Err(42_202));
-        assert_eq!(route(Method::PUT, "/subjects"), Err(405));
-        assert_eq!(route(Method::GET, "/subjects/%ff/versions"), Err(400));
-        assert_eq!(route(Method::GET, "/dek-registry/v1/keks"), Err(404));
+/// Returns the endpoint of a request. The server runs it, because the body and the audit log are the same for all.
+///
+/// Unlike in axum, empty segments do not count, and the fixed words of a route may have escapes. Any path may begin
+/// with a context, as in `/contexts/.eu/subjects`.
+pub(crate) async fn find(router: &Router, method: &Method, path: &str) -> Result<(Endpoint, PathParams), Failure> {
+    let mut segments = Vec::new();
+    for sent in path.split('/').filter(|segment| !segment.is_empty()) {
+        let decoded =
+            percent_decode_str(sent).decode_utf8().map_err(|_| Failure::new(400, "The path is not UTF-8."))?;
+        // The router decodes all other segments, once it has split the path. A subject may hold an encoded slash.
+        let is_word = decoded.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        segments.push(if is_word { decoded } else { sent.into() });
     }
+    let (context, rest) = match &segments[..] {
+        [first, label, rest @ ..] if first == "contexts" && (!rest.is_empty() || method != Method::DELETE) => {
+            (Some(context_named(&percent_decode_str(label).decode_utf8_lossy())), rest)
+        }
+        all => (None, all),
+    };
+    let refusal = |status: StatusCode| Failure::new(status.as_u16().into(), format!("HTTP {status}"));
+    let request = Request::builder().method(method).uri(format!("/{}", rest.join("/"))).extension(context);
+    let request = request.body(Body::empty()).map_err(|_| refusal(StatusCode::NOT_FOUND))?;
+    let Ok(mut routed) = router.clone().oneshot(request).await;
+    routed.extensions_mut().remove().unwrap_or_else(|| Err(refusal(routed.status())))
+}
+
+/// The function behind one method of one route.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    /// The name for the audit log, if the function changes something.
+    pub change: Option<&'static str>,
+    pub run: Arc<dyn Fn(Registry, Arc<Call>) -> BoxFuture<'static, Changed> + Send + Sync>,
+}
+
+/// Hands the endpoint back to [`find`].
+impl Handler<(), ()> for Endpoint {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request<Body>, (): ()) -> Self::Future {
+        let hand_back = move |Extension(context): Extension<Option<String>>, params: RawPathParams| {
+            ready(Extension(PathParams::parse(context, &params).map(|path| (self, path))))
+        };
+        Handler::call(hand_back, request, ())
+    }
+}
+
+fn change<F>(name: &'static str, run: impl Fn(Registry, Arc<Call>) -> F + Send + Sync + 'static) -> Endpoint
+where
+    F: Future<Output = Changed> + Send + 'static,
+{
+    Endpoint { change: Some(name), run: Arc::new(move |registry, call| run(registry, call).boxed()) }
+}
+
+fn read<F>(run: impl Fn(Registry, Arc<Call>) -> F + Send + Sync + 'static) -> Endpoint
+where
+    F: Future<Output = Reply> + Send + 'static,
+{
+    let run = Arc::new(move |registry, call| run(registry, call).map_ok(|body| (body, None)).boxed());
+    Endpoint { change: None, run }
+}
+
+/// Returns a read that catches up with the controller first.
+fn refreshed(run: impl Fn(&View, &Call) -> Outcome<Vec<u8>> + Copy + Send + Sync + 'static) -> Endpoint {
+    read(move |registry, call| async move {
+        registry.refresh().await;
+        Ok(registry.read(move |view| run(view, &call)).await?)
+    })
+}
+
+async fn cluster_id(registry: Registry, _: Arc<Call>) -> Reply {
+    let id = registry.view().image.cluster_id.to_string();
+    let clusters = json!({ "kafka-cluster": id, "schema-registry-cluster": "schema-registry" });
+    Ok(body(json!({ "scope": { "path": [], "clusters": clusters } })))
+}
+
+/// Returns an id above all that were given out. A cluster that copies this one begins far above it.
+fn next_id(view: &View, _: &Call) -> Outcome<Vec<u8>> {
+    Ok(body(json!({ "nextId": view.image.schemas.id_above_all() })))
 }

@@ -1,8 +1,8 @@
 //! The routes below `/schemas`.
 
 use super::call::Call;
-use super::response::body;
-use super::route::SchemaPart;
+use super::response::{Reply, body};
+use crate::Registry;
 use crate::error::{ErrorKind, Outcome};
 use crate::names::{Version, context_label, context_of, is_context};
 use crate::view::{Found, Shown, View};
@@ -10,18 +10,39 @@ use highwater_budget::{Share, pool};
 use highwater_schema::framing::SchemaId;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A larger schema is unpacked and printed on a blocking thread.
 const AT_ONCE_BYTES_MAX: usize = 32 << 10;
 const LISTED_MAX: usize = 1_000;
 const LISTED_BYTES_MAX: usize = 32 << 20;
 
-pub(crate) fn is_lasting(part: SchemaPart) -> bool {
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum SchemaPart {
+    Whole,
+    Text,
+    Subjects,
+    Versions,
+    Ids,
+}
+
+pub(crate) async fn get(registry: Registry, call: Arc<Call>, part: SchemaPart) -> Reply {
+    let id = call.path.id.expect("the route has an id");
+    if let Some(body) = at_once(&registry.view(), &call, id, part) {
+        return Ok(body);
+    }
+    if !is_lasting(part) || find_certainly(&registry.view(), &call, id).is_none() {
+        registry.refresh().await;
+    }
+    Ok(registry.read(move |view| by_id(view, &call, id, part)).await?)
+}
+
+fn is_lasting(part: SchemaPart) -> bool {
     matches!(part, SchemaPart::Whole | SchemaPart::Text)
 }
 
 /// Serves the usual lookup by id on the serving thread. Returns `None` if it needs more work, or would fail.
-pub(crate) fn at_once(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Option<Vec<u8>> {
+fn at_once(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Option<Vec<u8>> {
     let found = find_certainly(view, call, id).filter(|_| is_lasting(part) && call.all("format").next().is_none())?;
     (found.bytes() <= AT_ONCE_BYTES_MAX && call.access.lists(&found.subject))
         .then(|| schema(view, call, &found, part).ok())?
@@ -29,12 +50,12 @@ pub(crate) fn at_once(view: &View, call: &Call, id: SchemaId, part: SchemaPart) 
 
 /// Returns `None` also if the request names a subject that lacks the id. The subject of that name in another context
 /// may just have got it for another schema.
-pub(crate) fn find_certainly(view: &View, call: &Call, id: SchemaId) -> Option<Found> {
+fn find_certainly(view: &View, call: &Call, id: SchemaId) -> Option<Found> {
     let scope = scope(view, call);
     view.by_id(id, &scope).ok().filter(|found| is_context(&scope) || *found.subject == *scope)
 }
 
-pub(crate) fn by_id(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Outcome<Vec<u8>> {
+fn by_id(view: &View, call: &Call, id: SchemaId, part: SchemaPart) -> Outcome<Vec<u8>> {
     let readable = call.access.by_id(view, id, &scope(view, call))?;
     let uses = view.uses_like(id, &readable);
     let listed = uses.iter().filter(|found| call.access.lists(&found.subject));

@@ -1,14 +1,15 @@
-//! Accepts connections, and takes each request through its login, its handler and the audit log.
+//! Accepts connections, and takes each request through its login, its route and the audit log.
 
 use super::audit::{self, Audited};
 use super::call::Call;
 use super::login::Entrance;
 use super::refusals::{self, Caller};
 use super::response::{self, Failure, Reply};
-use super::{handler, route};
+use super::route;
 use crate::access::Access;
 use crate::content::{SENT_BYTES_MIN, sent_bytes_max};
 use crate::{Registry, counts};
+use axum::Router;
 use bytes::Bytes;
 use futures::StreamExt;
 use highwater_budget::descriptors::DescriptorShares;
@@ -68,6 +69,7 @@ pub struct ListenerParts {
 }
 
 struct Server {
+    router: Router,
     registry: Registry,
     entrance: Entrance,
     authorizer: Option<Authorizer>,
@@ -95,6 +97,7 @@ pub async fn serve(
     let needs_credentials = listener.protocol.has_sasl();
     let connections = Connections::new(ConnectionLimits { open_max, needs_credentials, refuses: configured.is_some() });
     let server = Arc::new(Server {
+        router: route::router(),
         registry,
         authorizer: AclSettings::of(&config).map(Authorizer::new),
         entrance: Entrance { doorman: Doorman::new(logins, &listener.name), config, listener, tls },
@@ -190,7 +193,7 @@ impl Server {
         };
         caller.principal = identity.principal.to_string();
         connection.confirm();
-        let (route, context) = route::parse(&head.method, head.uri.path())?;
+        let (endpoint, path) = route::find(&self.router, &head.method, head.uri.path()).await?;
         let (body, lease) = self.read_body(body).await?;
         let permissions = self
             .authorizer
@@ -200,19 +203,20 @@ impl Server {
         let access = permissions.map_or_else(Access::default, |own| {
             Access::limited(move |operation, kind, name| own.allows(operation, Resource::of(kind, name)))
         });
-        let call = Arc::new(Call { access, context, query, body });
+        let call = Arc::new(Call { access, path, query, body });
 
-        let is_change = audit::change_of(&route).is_some();
+        let change = endpoint.change;
         let handling = async move {
             let _lease = lease;
-            let (reply, made) = handler::handle(&self.registry, route.clone(), call).await;
+            let handled = (endpoint.run)(self.registry.clone(), call).await;
+            let (reply, made) = handled.map_or_else(|failure| (Err(failure), None), |(body, made)| (Ok(body), made));
             if reply.as_ref().is_err_and(|failure| failure.status() == StatusCode::FORBIDDEN) {
                 denials::count_one();
             }
             let target = head.uri.path_and_query().map_or("", |target| target.as_str());
-            self.audit.iter().for_each(|log| {
-                Audited { identity: &identity, from, route: &route, target }.write(log, &reply, made.clone())
-            });
+            self.audit
+                .iter()
+                .for_each(|log| Audited { identity: &identity, from, change, target }.write(log, &reply, made.clone()));
             let is_large = reply.as_ref().is_ok_and(|body| body.len() > SMALL_BYTES_MAX);
             if is_large && made.is_none() && self.responses.is_full_beside(0) {
                 let shortage = pool(Share::Responses).refuse();
@@ -228,7 +232,7 @@ impl Server {
             reply
         };
         // A change runs to its end in a task, so that a caller cannot avoid the audit log by hanging up.
-        match is_change {
+        match change.is_some() {
             true => tokio::spawn(handling).await.unwrap_or_else(|_| Err(Failure::new(503, "This node is stopping."))),
             false => handling.await,
         }

@@ -1,35 +1,36 @@
 //! The routes below `/config`, `/mode` and `/contexts`. Every caller may read the settings of a context.
 
 use super::call::Call;
-use super::response::body;
-use super::route::{Setting, Verb};
-use super::subjects::Changed;
+use super::response::{Changed, body};
 use crate::error::{ErrorKind, Outcome};
 use crate::names::{context_label, is_context};
 use crate::settings::{self, Config, Mode};
 use crate::view::{Shown, View};
 use crate::{Registry, deletion};
 use highwater_metadata::access::acl::Operation;
+use hyper::Method;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-pub(crate) fn get(view: &View, call: &Call, setting: Setting, scope: &str) -> Outcome<Vec<u8>> {
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Setting {
+    Config,
+    Mode,
+}
+
+pub(crate) fn get(view: &View, call: &Call, setting: Setting) -> Outcome<Vec<u8>> {
+    let scope = &call.path.subject;
     if !is_context(scope) {
         call.access.require(Operation::Describe, scope)?;
     }
     shown(view, setting, scope, call.flag("defaultToGlobal")).map(body)
 }
 
-pub(crate) async fn change(
-    registry: &Registry,
-    setting: Setting,
-    verb: Verb,
-    scope: String,
-    call: Arc<Call>,
-) -> Changed {
+pub(crate) async fn change(registry: Registry, call: Arc<Call>, setting: Setting, method: Method) -> Changed {
+    let scope = call.path.subject.clone();
     call.access.require(Operation::AlterConfigs, &scope)?;
     let code = if setting == Setting::Config { 42_203 } else { 42_204 };
-    let fields: Option<Map<String, Value>> = (verb == Verb::Put).then(|| call.json(code)).transpose()?;
+    let fields: Option<Map<String, Value>> = (method == Method::PUT).then(|| call.json(code)).transpose()?;
     let plain = fields.iter().flatten().filter(|(_, value)| !value.is_object());
     let told = Vec::from_iter(plain.map(|(name, value)| format!("{name}={value}")).take(20));
     let made = json!({ "scope": scope, "fields": told });
@@ -64,7 +65,8 @@ pub(crate) fn contexts(view: &View, call: &Call) -> Outcome<Vec<u8>> {
     Ok(body(Vec::from_iter(call.page(view.contexts().into_iter().filter(is_visible)).map(context_label))))
 }
 
-pub(crate) async fn delete_context(registry: &Registry, context: String, call: Arc<Call>) -> Changed {
+pub(crate) async fn delete_context(registry: Registry, call: Arc<Call>) -> Changed {
+    let context = call.path.subject.clone();
     call.access.require(Operation::AlterConfigs, &context)?;
     let made = json!({ "context": context });
     registry.change(move |view| Ok((deletion::plan_context(view, &context)?, ()))).await?;
