@@ -1,6 +1,9 @@
 //! The page that shows the metrics in Prometheus' text format.
 //!
 //! Each scrape creates a [`Page`], fills it with numbers that other parts of the node keep, and renders it.
+//!
+//! The text is written here, because `prometheus-client` writes only OpenMetrics, which names counters differently, and
+//! filling the data model of `prometheus` takes more lines than the text itself.
 
 use super::histogram::{BOUNDS_US, Buckets};
 use super::metrics::Metric;

@@ -5,6 +5,9 @@
 //!
 //! If there are more readers than chunks, they take turns. Otherwise each would evict a chunk that another is in the
 //! middle of, and every chunk would be downloaded once for each fetch.
+//!
+//! No crate's cache fits here, because entries leave in the order of deadlines and not of use, and each kind of
+//! download may evict different ones.
 
 use super::error::TierError;
 use futures::FutureExt;
