@@ -8,6 +8,7 @@
 //! | `can_stop`, `vote`, `moves`, `losses` | decisions of a service, which a command makes itself for an older node |
 //! | `members` | the hashes by which a set of `apply` remembers objects |
 //! | `messages` | messages as maps of their fields, for templates and JSON |
+//! | `passwords` | the keys that stand for a new password |
 //! | `role`, `tokens` | the roles of callers, and the file of their tokens |
 //! | `ranges` | ranges of offsets, as messages and in words |
 
@@ -20,6 +21,7 @@ pub mod losses;
 pub mod members;
 pub mod messages;
 pub mod moves;
+pub mod passwords;
 pub mod ranges;
 pub mod role;
 pub mod tokens;

@@ -9,9 +9,7 @@ use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConf
 /// Returns the body at `url`, and blocks meanwhile. Trusts the certificate authorities of the operating system.
 /// Contacts only the named host: it uses no proxy and follows no redirect.
 pub fn get(url: &str, bytes_max: u64, timeout: Duration) -> io::Result<Vec<u8>> {
-    let roots = if url.starts_with("https:") { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
-    let roots: Vec<_> = roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
-    body(agent(&roots, timeout).get(url).call(), bytes_max)
+    body(agent(&roots_for(url, None), timeout).get(url).call(), bytes_max)
 }
 
 /// A request with a bearer token.
@@ -46,11 +44,7 @@ pub fn post_form(
     bytes_max: u64,
     timeout: Duration,
 ) -> io::Result<(u16, Vec<u8>)> {
-    let of_system =
-        || if url.starts_with("https:") { rustls_native_certs::load_native_certs().certs } else { Vec::new() };
-    let roots: Vec<_> =
-        roots.unwrap_or_else(of_system).iter().map(|root| Certificate::from_der(root).to_owned()).collect();
-    let request = agent(&roots, timeout).post(url);
+    let request = agent(&roots_for(url, roots), timeout).post(url);
     let request = request.header("Authorization", authorization).header("Accept", "application/json");
     status_and_body(request.content_type("application/x-www-form-urlencoded").send(form), bytes_max)
 }
@@ -69,9 +63,7 @@ pub struct SessionTls {
 impl Session {
     pub fn new(tls: Option<SessionTls>, timeout: Duration) -> io::Result<Session> {
         let Some(SessionTls { ca, identity }) = tls else { return Ok(Session(agent(&[], timeout))) };
-        let of_system = || rustls_native_certs::load_native_certs().certs;
-        let of_system = || Ok(of_system().iter().map(|root| Certificate::from_der(root).to_owned()).collect());
-        let roots = ca.as_deref().map_or_else(of_system, certificates)?;
+        let roots = ca.as_deref().map_or_else(|| Ok(roots_for("https:", None)), certificates)?;
         let own = identity.map(|(chain, key)| {
             let key = PrivateKey::from_pem(&key).map_err(io::Error::other)?;
             io::Result::Ok(ClientCert::new_with_certs(&certificates(&chain)?, key))
@@ -98,6 +90,12 @@ impl Session {
         };
         status_and_body(response, bytes_max)
     }
+}
+
+/// Returns the given certificate authorities, or else those of the operating system if the URL needs any.
+fn roots_for(url: &str, given: Option<Vec<CertificateDer<'static>>>) -> Vec<Certificate<'static>> {
+    let roots = given.or_else(|| url.starts_with("https:").then(|| rustls_native_certs::load_native_certs().certs));
+    roots.iter().flatten().map(|root| Certificate::from_der(root).to_owned()).collect()
 }
 
 fn certificates(pem: &[u8]) -> io::Result<Vec<Certificate<'static>>> {

@@ -106,12 +106,8 @@ impl Output {
         self.pieces
     }
 
-    pub(crate) fn put_varint(&mut self, mut value: usize) {
-        while value >= 0x80 {
-            self.tail.put_u8(value.to_le_bytes()[0] | 0x80);
-            value >>= 7;
-        }
-        self.tail.put_u8(value.to_le_bytes()[0]);
+    pub(crate) fn put_varint(&mut self, value: usize) {
+        put_varint(&mut self.tail, value);
     }
 
     fn put_with_length(&mut self, bytes: &[u8]) {
@@ -235,6 +231,14 @@ fn take_length(body: &mut Bytes) -> Result<Option<usize>> {
     let length = take_varint(body)?.checked_sub(1);
     ensure!(length.is_none_or(|length| length <= body.len()), "a string or an array is cut off");
     Ok(length)
+}
+
+pub(crate) fn put_varint(out: &mut impl BufMut, mut value: usize) {
+    while value >= 0x80 {
+        out.put_u8(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    out.put_u8(value.to_le_bytes()[0]);
 }
 
 fn take_varint(body: &mut impl Buf) -> Result<usize> {

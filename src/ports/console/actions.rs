@@ -3,12 +3,11 @@
 use super::call::Call;
 use super::fields::Fields;
 use highwater_admin_api::access::{acl_message, sentence};
+use highwater_admin_api::passwords::new_keys;
 use highwater_config::topic::{PROTECTED, is_retention_config};
 use highwater_config::topic_tiering;
 use highwater_proto::admin::find_losses_request::Change;
 use highwater_proto::admin::*;
-use highwater_security::sasl::keys;
-use highwater_security::sasl::mechanism::Mechanism;
 use highwater_text::escape::escaped;
 use highwater_text::{quoting, times};
 
@@ -228,15 +227,7 @@ fn offset_reset(name: String, execute: bool, form: &Fields) -> Result<ResetOffse
 }
 
 fn user(name: String, replace: bool, form: &Fields) -> Result<CreateUserRequest, String> {
-    let keys =
-        keys::for_all_mechanisms(&form.required("password")?).into_iter().map(|(mechanism, credential)| ScramKeys {
-            mechanism: Mechanism::Scram(mechanism).name().to_string(),
-            salt: credential.salt,
-            iterations: credential.iterations,
-            stored_key: credential.stored_key,
-            server_key: credential.server_key,
-        });
-    Ok(CreateUserRequest { name, keys: keys.collect(), replace })
+    Ok(CreateUserRequest { name, keys: new_keys(&form.required("password")?), replace })
 }
 
 fn acls(form: &Fields, is_adding: bool) -> Result<ChangeAclsRequest, String> {

@@ -8,9 +8,9 @@ use super::security::files::{NewFolder, read_text};
 use super::security::secret;
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use highwater_proto::admin::{CreateUserRequest, DeleteUserRequest, ListUsersRequest, ScramKeys, SignOutRequest};
+use highwater_admin_api::passwords::new_keys;
+use highwater_proto::admin::{CreateUserRequest, DeleteUserRequest, ListUsersRequest, SignOutRequest};
 use highwater_security::sasl::keys;
-use highwater_security::sasl::mechanism::Mechanism;
 use highwater_text::quoting::quote;
 use serde_json::json;
 use std::io::{self, IsTerminal, Read};
@@ -133,18 +133,6 @@ pub fn check_password(password: &str) -> anyhow::Result<()> {
     let is_valid = (1..=PASSWORD_BYTES_MAX).contains(&password.len()) && !password.contains(char::is_control);
     ensure!(is_valid, "a password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, without control characters");
     Ok(())
-}
-
-/// Derives the keys of a password for both mechanisms, with new salts.
-pub fn new_keys(password: &str) -> Vec<ScramKeys> {
-    let keys = keys::for_all_mechanisms(password).into_iter().map(|(mechanism, credential)| ScramKeys {
-        mechanism: Mechanism::Scram(mechanism).name().to_string(),
-        salt: credential.salt,
-        iterations: credential.iterations,
-        stored_key: credential.stored_key,
-        server_key: credential.server_key,
-    });
-    keys.collect()
 }
 
 async fn list(access: &ClusterAccess, format: Format) -> anyhow::Result<()> {

@@ -3,6 +3,7 @@
 use super::walk::{GuardError, Walk};
 use crate::layout::{Field, Kind};
 use crate::lossy;
+use crate::structs::put_varint;
 use std::borrow::Cow;
 
 /// Appends a struct to `out`. The guard has accepted the body, so its tagged fields have the right sizes.
@@ -70,12 +71,4 @@ fn copied<'a, T>(
     let value = step(walk)?;
     out.extend_from_slice(&before[..before.len() - walk.rest.len()]);
     Ok(value)
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: usize) {
-    while value >= 0x80 {
-        out.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    out.push(value.to_le_bytes()[0]);
 }

@@ -82,10 +82,24 @@ fn is_on(value: Option<&str>) -> bool {
     value.map(str::trim).is_some_and(|value| !value.is_empty() && !value.eq_ignore_ascii_case("false"))
 }
 
-/// Some configs of the cluster decide which logins are trusted, so they need the permission that manages users.
-fn require_administrator(rights: &Rights<'_>, resource: Resource<'_>, config: &str) -> Result<(), Code> {
-    let is_for_administrators = resource == Resource::Cluster && change_of(config) == Change::ByAdministrator;
-    if is_for_administrators { rights.require(Alter, Resource::Cluster) } else { Ok(()) }
+/// Checks the permissions to give these values to the configs of one resource.
+fn require_change<'a>(
+    rights: &Rights<'_>,
+    resource_type: i8,
+    name: &str,
+    configs: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<(), Code> {
+    let resource = resource(resource_type, name);
+    rights.require(AlterConfigs, resource)?;
+    for (config, value) in configs {
+        // Some configs of the cluster decide which logins are trusted, so they need the permission that manages users.
+        if resource == Resource::Cluster && change_of(config) == Change::ByAdministrator {
+            rights.require(Alter, Resource::Cluster)?;
+        }
+        refuse_denied_copies(rights, resource, config, value)?;
+        require_target(rights, name, config, value)?;
+    }
+    Ok(())
 }
 
 impl Authorize for DescribeConfigsRequest {
@@ -110,13 +124,8 @@ impl Authorize for AlterConfigsRequest {
         let denied = take_denied(
             &mut self.resources,
             |asked| {
-                let resource = resource(asked.resource_type, &asked.resource_name);
-                rights.require(AlterConfigs, resource)?;
-                asked.configs.iter().try_for_each(|config| {
-                    require_administrator(rights, resource, &config.name)?;
-                    refuse_denied_copies(rights, resource, &config.name, config.value.as_deref())?;
-                    require_target(rights, &asked.resource_name, &config.name, config.value.as_deref())
-                })
+                let configs = asked.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
+                require_change(rights, asked.resource_type, &asked.resource_name, configs)
             },
             |asked, code| {
                 alter_configs_response::AlterConfigsResourceResponse::default()
@@ -135,13 +144,8 @@ impl Authorize for IncrementalAlterConfigsRequest {
         let denied = take_denied(
             &mut self.resources,
             |asked| {
-                let resource = resource(asked.resource_type, &asked.resource_name);
-                rights.require(AlterConfigs, resource)?;
-                asked.configs.iter().try_for_each(|config| {
-                    require_administrator(rights, resource, &config.name)?;
-                    refuse_denied_copies(rights, resource, &config.name, config.value.as_deref())?;
-                    require_target(rights, &asked.resource_name, &config.name, config.value.as_deref())
-                })
+                let configs = asked.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
+                require_change(rights, asked.resource_type, &asked.resource_name, configs)
             },
             |asked, code| {
                 incremental_alter_configs_response::AlterConfigsResourceResponse::default()

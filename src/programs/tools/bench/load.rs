@@ -6,11 +6,10 @@ use super::report::{self, Report};
 use super::tally::Tally;
 use super::workload::Limits;
 use anyhow::ensure;
+use highwater_cli::interrupt::StopSignals;
 use highwater_cli::output;
 use highwater_platform::{clock, process};
-use std::io;
 use std::time::{Duration, Instant};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
@@ -19,28 +18,6 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A run without a time limit fails after this time without a record.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Ctrl-C and the other signals that end a run early.
-pub(crate) struct Interrupts([Signal; 3]);
-
-impl Interrupts {
-    pub(crate) fn listen() -> io::Result<Interrupts> {
-        Ok(Interrupts([
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::hangup())?,
-        ]))
-    }
-
-    pub(crate) async fn next(&mut self) {
-        let [interrupt, terminate, hangup] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-            _ = hangup.recv() => {}
-        }
-    }
-}
 
 pub(crate) enum Load {
     Produce(Producers),
@@ -63,7 +40,7 @@ impl Load {
         mut self,
         begin: Instant,
         limits: Limits,
-        interrupts: &mut Interrupts,
+        interrupts: &mut StopSignals,
     ) -> (Report, anyhow::Result<()>) {
         let cpu = || process::usage().ok().map(|usage| usage.cpu);
         let cpu_before = cpu();
@@ -82,7 +59,7 @@ impl Load {
         &mut self,
         begin: Instant,
         limits: Limits,
-        interrupts: &mut Interrupts,
+        interrupts: &mut StopSignals,
     ) -> anyhow::Result<Ending> {
         let end = limits.duration.map(|duration| begin + limits.warm_up + duration);
         let is_consuming = matches!(self, Load::Consume(_));

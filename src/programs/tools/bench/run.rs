@@ -3,13 +3,14 @@
 use super::args::{Bench, Mode, Options};
 use super::batches::Stamps;
 use super::consumers::{Consumers, Counting};
-use super::load::{Interrupts, Load};
+use super::load::Load;
 use super::producers::Producers;
 use super::report::Report;
 use super::topic::{self, OwnTopic};
 use super::workload::{Limits, Workload};
 use anyhow::{Context, anyhow, ensure};
 use highwater_cli::cluster_access::ClusterAccess;
+use highwater_cli::interrupt::StopSignals;
 use highwater_cli::output::{self, Format};
 use highwater_client::consumer::Start;
 use highwater_client::metadata::Metadata;
@@ -26,7 +27,7 @@ struct Run<'a> {
     partitions: usize,
     is_own_topic: bool,
     workload: Workload,
-    interrupts: &'a mut Interrupts,
+    interrupts: &'a mut StopSignals,
 }
 
 /// The result of a load, and the failure that ended it early.
@@ -39,7 +40,7 @@ pub async fn run(Bench { mode }: Bench, access: &ClusterAccess, format: Format) 
     };
     // A limit that stays too low shows as connections that do not open.
     let _ = disk::raise_open_files_limit();
-    let (mut interrupts, mut own) = (Interrupts::listen()?, OwnTopic::new(access));
+    let (mut interrupts, mut own) = (StopSignals::new()?, OwnTopic::new(access));
     let measured = async {
         let (metadata, partitions) = prepare(&mut interrupts, open_topic(access, options, &workload, &mut own)).await?;
         let (topic, is_own_topic) = (metadata.topic.clone(), options.topic.is_none());
@@ -90,7 +91,7 @@ async fn open_topic(
 }
 
 /// Runs a step before the measurement, unless the user interrupts it.
-async fn prepare<T>(interrupts: &mut Interrupts, step: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+async fn prepare<T>(interrupts: &mut StopSignals, step: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::select! {
         done = step => done,
         () = interrupts.next() => Err(anyhow!("interrupted before the measurement began")),
