@@ -1,4 +1,4 @@
-//! The pools of this process.
+//! The pools of this process. They are static, so that no constructor has to pass them down.
 
 use super::plan::{self, ByShare};
 use super::pool::Pool;

@@ -5,6 +5,9 @@
 //!                 ├→ compare: the specification's schema resolution
 //!                 └→ read, write: binary data to and from JSON; floats, logical: numbers and times in that JSON
 //! ```
+//!
+//! The crate `apache-avro` sorts properties, refuses the bad defaults that imports contain, and ignores the aliases of
+//! records when it compares.
 
 pub(crate) mod compare;
 mod floats;

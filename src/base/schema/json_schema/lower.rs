@@ -2,6 +2,9 @@
 //!
 //! These schemas have no `$ref`, and only the subschemas that are small leaves. So the crate's work is in proportion to
 //! their size, and every schema that has nodes passes its metaschema.
+//!
+//! With whole schemas, the crate's memory grows exponentially. About 25 levels that each name the next one twice take
+//! more than 2 GiB: with `$dynamicAnchor` or `unevaluatedProperties` while compiling, and with `anyOf` for the error.
 
 mod evaluated;
 

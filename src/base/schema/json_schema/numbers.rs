@@ -1,4 +1,5 @@
 //! JSON's numbers, exact up to 36 digits. Floats would take 0.3 for no multiple of 0.1, and confuse large ids.
+//! `jsonschema` is exact only with a feature of `serde_json` that would change all other JSON of the program.
 
 use std::cmp::Ordering;
 use std::fmt;

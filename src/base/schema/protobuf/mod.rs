@@ -7,7 +7,8 @@
 //! a record ─→ values ─→ indexes: its message ─→ wire: the check ─→ to_json; from_json goes the other way
 //! ```
 //!
-//! `prost-reflect` resolves the names and holds the options. Its values know no editions, so those are our own.
+//! `prost-reflect` resolves the names and holds the options. Its values know no editions, drop unknown fields and
+//! round large numbers, so those are our own. So is the parser, because that of `protox` bounds no depth.
 
 mod builtin;
 pub(crate) mod compare;

@@ -13,7 +13,8 @@ pub const ID_DISTANCE: i32 = 100_000;
 const ID_SPREAD: i64 = 1_000_000;
 
 /// Returns the first id after a return to an older state, in which `next` was free. The time picks the distance,
-/// because the same state may have been left by a jump before, as when one backup is restored twice.
+/// because the same state may have been left by a jump before, as when one backup is restored twice. If ten ids
+/// followed that jump, the next ten meet them with a chance of about 1 in 50,000.
 pub fn id_after_loss(next: i32, now_ms: i64) -> i32 {
     next.saturating_add(ID_DISTANCE).saturating_add(now_ms.rem_euclid(ID_SPREAD) as i32)
 }
