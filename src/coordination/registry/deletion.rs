@@ -49,7 +49,7 @@ pub fn plan(
 }
 
 /// Deletes the settings of a context without subjects. Its ids stay taken.
-pub fn plan_context(view: &View, context: &str) -> Outcome<SchemasChange> {
+pub(crate) fn plan_context(view: &View, context: &str) -> Outcome<SchemasChange> {
     view.check_not_followed()?;
     if view.subjects(context, Shown::All).next().is_some() {
         let label = context_label(context);

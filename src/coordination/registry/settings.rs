@@ -127,7 +127,7 @@ impl View {
         alias.map_or_else(|| subject.to_string(), |alias| qualified(context_of(subject), &alias))
     }
 
-    pub fn own_mode(&self, scope: &str) -> Option<Mode> {
+    pub(crate) fn own_mode(&self, scope: &str) -> Option<Mode> {
         Mode::parse(&self.schemas.settings.get(scope)?.mode).ok()
     }
 

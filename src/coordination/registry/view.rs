@@ -17,7 +17,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// Bounds of the schemas that one schema imports, directly or through others.
-pub const IMPORTS_MAX: usize = 1_000;
+pub(crate) const IMPORTS_MAX: usize = 1_000;
 const IMPORT_DEPTH_MAX: usize = 100;
 const IMPORT_BYTES_MAX: usize = 16 << 20;
 
@@ -160,7 +160,7 @@ impl View {
     }
 
     /// Lists all versions with the id by which `found` was found.
-    pub fn uses_like(&self, id: SchemaId, found: &Found) -> Vec<Found> {
+    pub(crate) fn uses_like(&self, id: SchemaId, found: &Found) -> Vec<Found> {
         match id {
             SchemaId::Number(number) => self.uses_of_id(context_of(&found.subject), number).collect(),
             SchemaId::Guid(guid) => self.uses_of_guid(guid).collect(),

@@ -108,8 +108,10 @@ pub(crate) async fn find(router: &Router, method: &Method, path: &str) -> Result
 pub(crate) struct Endpoint {
     /// The name for the audit log, if the function changes something.
     pub change: Option<&'static str>,
-    pub run: Arc<dyn Fn(Registry, Arc<Call>) -> BoxFuture<'static, Changed> + Send + Sync>,
+    pub run: Arc<EndpointFunction>,
 }
+
+type EndpointFunction = dyn Fn(Registry, Arc<Call>) -> BoxFuture<'static, Changed> + Send + Sync;
 
 /// Hands the endpoint back to [`find`].
 impl Handler<(), ()> for Endpoint {
