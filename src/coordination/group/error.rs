@@ -1,5 +1,5 @@
-//! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes, `admin/context/errors.rs`
-//! to those of gRPC.
+//! The errors of this module. The edges translate [`GroupError`]: `kafka/errors.rs` to Kafka's codes,
+//! `admin/context/errors.rs` to those of gRPC.
 
 use highwater_budget::Shortage;
 use highwater_log::error::AppendError;
