@@ -15,7 +15,7 @@ last_release=$CARGO_TARGET_DIR/tmp/highwater-0.5.0
 
 # These two tests need a build of their own, so they are parts by themselves.
 image_test=the_image_compiles_by_the_command_of_the_readme
-older_release_test=an_upgrade_from_level_four_can_be_undone_until_it_is_finalized
+older_release_test=a_skipped_release_is_refused_and_upgraded_with_a_full_stop
 
 # Prints the names of the other tests that are marked as slow. The harness cannot select tests by that reason.
 slow_tests() { # [START OF THE REASON]

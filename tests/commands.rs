@@ -155,7 +155,7 @@ fn a_pod_that_waits_for_its_cluster_is_healthy_but_not_ready() {
     assert!(cluster.dir.join("home/hw").is_dir() && !cluster.dir.join("~").exists());
     node.terminate();
 
-    // Release 0.2 took the path literally, and its data must still be found.
+    // An old release took the path literally, and its data must still be found.
     std::fs::rename(cluster.dir.join("home"), cluster.dir.join("~")).expect("moved");
     let mut node = Process::start("the node", lone_controller(&cluster), cluster.dir.join("log"));
     wait_for("the node runs again", DEADLINE, || get(&cluster, 1, "/healthz"));

@@ -13,6 +13,7 @@ mod layout;
 mod levels;
 pub mod rollback;
 mod schemas;
+mod skipped;
 mod story;
 mod surface;
 
@@ -188,12 +189,16 @@ fn the_data_of_format_four_opens() {
     released().iter().filter(|version| Format::of(version) >= Format::Four).for_each(|version| open_data(version));
 }
 
-/// Starts this build on the data of a release. It must show the same state as that release, and accept new writes.
-fn open_data(version: &Path) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let archive = version.join(DATA);
+fn unpack(version: &Path) -> tempfile::TempDir {
+    let (folder, archive) = (tempfile::tempdir().expect("a folder"), version.join(DATA));
     let (archive, into) = (archive.to_str().expect("utf-8 path"), folder.path().to_str().expect("utf-8 path"));
     run("tar", &["-xJf", archive, "-C", into]).assert_ok("tar");
+    folder
+}
+
+/// Starts this build on the data of a release. It must show the same state as that release, and accept new writes.
+fn open_data(version: &Path) {
+    let folder = unpack(version);
     let mut nodes = FixedNodes::new(Path::new(HIGHWATER), folder.path(), Format::of(version));
     if nodes.format >= Format::Two {
         format_two::lose_unsynced_records(&nodes);
@@ -202,6 +207,7 @@ fn open_data(version: &Path) {
         format_three::check_restore(&nodes);
     }
     nodes.start_all();
+    assert_eq!(nodes.json(&["cluster", "upgrade", "status"])["level"], 5, "only an operator finalizes");
     let (present, released) = (state(&nodes), fs::read_to_string(version.join("state.txt")).expect("lines"));
     let lost = surface::missing_or_changed(&released, &present, &given_up(version));
     assert!(lost.is_empty(), "{}: {}", version.display(), lost.join("\n"));
@@ -224,7 +230,7 @@ fn open_data(version: &Path) {
     assert_kept_since(version, "json.txt", &story::json(&nodes));
     match nodes.format {
         Format::One | Format::Two => {}
-        Format::Three => levels::check_configs_at_level_four(&nodes),
+        Format::Three => levels::check_configs_before_finalizing(&nodes),
         Format::Four => format_four::check_refill(&mut nodes),
     }
 }

@@ -310,7 +310,7 @@ fn a_start_finds_bytes_that_the_disk_lacks_without_any_error() {
     assert_eq!(found, [1, 1, 1], "both files are written again, and one replica is reported");
 }
 
-/// Release 0.1.0 ignores a journal. A run without the journal's files stands for it.
+/// The first release ignores a journal. A run without the journal's files stands for it.
 #[test]
 fn a_journal_that_is_older_than_the_last_run_is_not_replayed() {
     let (mut powered, _) = after_power_cut("stale");

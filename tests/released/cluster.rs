@@ -191,6 +191,25 @@ impl FixedNodes {
         child.wait().expect("reaped");
     }
 
+    /// Waits until a node has ended with an error.
+    pub fn wait_for_failure(&mut self, node: u16) {
+        let child = self.running[usize::from(node - 1)].as_mut().expect("the node was started");
+        assert!(!wait_for("the node ends", DEADLINE, || child.try_wait().expect("a child")).success());
+    }
+
+    pub fn log(&self, node: u16) -> String {
+        fs::read_to_string(self.node(node).join("log")).unwrap_or_default()
+    }
+
+    /// Returns the content of a node's `meta.json`.
+    pub fn identity(&self, node: u16) -> serde_json::Value {
+        serde_json::from_slice(&fs::read(self.node(node).join("data/meta.json")).expect("an identity")).expect("JSON")
+    }
+
+    pub fn cluster_address(&self, node: u16) -> String {
+        self.address(node, 1)
+    }
+
     /// Deletes the data of a node that is down.
     pub fn wipe(&self, node: u16) {
         for name in ["data", "disk-2"] {
@@ -281,7 +300,7 @@ impl Drop for FixedNodes {
         }
         if std::thread::panicking() {
             for node in 1..=NODES {
-                let log = fs::read_to_string(self.node(node).join("log")).unwrap_or_default();
+                let log = self.log(node);
                 let lines: Vec<&str> = log.lines().collect();
                 eprintln!("--- node {node}\n{}", lines[lines.len().saturating_sub(25)..].join("\n"));
             }

@@ -1,11 +1,10 @@
 //! A feature level is closed once a release has shipped it, because a cluster at that level may return to that release.
 
-use super::cluster::{DEADLINE, FixedNodes};
+use super::cluster::FixedNodes;
 use super::format_three::{cli, json};
 use super::{released, surface, write_lines};
 use crate::config_round_trip::{assert_round_trip, listed};
 use crate::security::fixture::Connection;
-use crate::support::wait_for;
 use highwater::config::{broker, dynamic, group, topic};
 use highwater::metadata::levels::{Feature, Level};
 use highwater::metadata::needed_features::of_config;
@@ -36,7 +35,11 @@ fn the_features_of_shipped_levels_are_kept() {
     if std::env::var_os("RELEASED").is_some() {
         write_lines(&last_release().join("levels.txt"), &present);
     }
-    assert_eq!(present, shipped_lines("levels.txt"), "a new feature needs a level above {}", shipped_level());
+    let mut shipped = shipped_lines("levels.txt");
+    shipped.retain(|line| {
+        line.split_once(" = ").and_then(|(_, level)| level.parse().ok()).map(Level) > Some(Level::OLDEST)
+    });
+    assert_eq!(present, shipped, "a new feature needs a level above {}", shipped_level());
 }
 
 /// The metadata stores these configs, and the last release would not know them after a rollback.
@@ -47,7 +50,7 @@ fn each_new_dynamic_config_has_a_new_level() {
     let names = all.iter().flat_map(|(resource, definitions)| definitions.iter().map(move |one| (resource, one.name)));
     let stored = names.filter(|(resource, name)| **resource != "broker" || dynamic::is_dynamic(name));
     let new = stored.filter(|(resource, name)| !known.contains(&format!("\n{resource} {name} = ")));
-    let ungated = new.filter(|(_, name)| of_config(name, "true").is_none_or(|feature| shipped_level().has(feature)));
+    let ungated = new.filter(|(_, name)| of_config(name).is_none_or(|feature| shipped_level().has(feature)));
     assert_eq!(Vec::from_iter(ungated), [], "needed_features::of_config must name a level above {}", shipped_level());
 }
 
@@ -62,40 +65,29 @@ fn new_stored_types_come_with_a_new_level() {
 }
 
 /// Checks on the data of 0.4.0 that programs can set the described configs again, and that neither they nor a link
-/// store a config of level 5.
-pub fn check_configs_at_level_four(nodes: &FixedNodes) {
-    assert_eq!(json(nodes, "cluster upgrade status")["level"], 4);
-    for command in [
-        "cluster upgrade finalize",
-        "topic create from-plain --partitions 1 --config highwater.schedule.target=",
-        "topic create from-schedule --config highwater.schedule.target=from-plain",
-    ] {
+/// store a config of the newest level.
+pub fn check_configs_before_finalizing(nodes: &FixedNodes) {
+    for command in
+        ["cluster upgrade finalize", "topic create from-plain --partitions 1 --config highwater.protected=false"]
+    {
         nodes.source_cli(&Vec::from_iter(command.split(' '))).assert_ok(command);
     }
     let run = |arguments: &[&str]| nodes.cli(arguments);
     assert_round_trip(&nodes.bootstrap(), &run, "topic:archive group:workers broker:2");
     json(nodes, "topic describe from-plain");
-    wait_for("the link says why it cannot copy the schedule", DEADLINE, || {
-        nodes.cli(&["mirror", "status", "old"]).stdout().contains("cluster upgrade finalize").then_some(())
-    });
-    assert!(!run(&["topic", "describe", "from-schedule"]).ok());
     let topics = ["archive", "copy-archive", "from-plain"].map(|name| ("topic", name));
     for (kind, name) in topics.into_iter().chain([("group", "workers"), ("broker", "2")]) {
-        for (key, config) in listed(&run, kind, name).iter().filter(|(_, config)| config["source"] == kind) {
-            let feature = of_config(key, config["value"].as_str().unwrap_or_default());
-            assert!(feature.is_none_or(|feature| Level(4).has(feature)), "{kind} {name} stores {key}");
+        for (key, _) in listed(&run, kind, name).iter().filter(|(_, config)| config["source"] == kind) {
+            assert_eq!(of_config(key), None, "{kind} {name} stores {key}");
         }
     }
-    let change = ["group", "config", "set", "workers", "highwater.share.order=key"];
-    assert!(run(&change).stderr().contains("cluster upgrade finalize"));
+    cli(nodes, "group config set workers highwater.share.order=key share.record.lock.duration.ms=3600000");
     cli(nodes, "broker config set 2 socket.receive.buffer.bytes=65536");
-    let long_lock = ["group", "config", "set", "workers", "share.record.lock.duration.ms=3600000"];
-    assert!(run(&long_lock).stderr().contains("cluster upgrade finalize"), "0.4.0 would cut the lock to a minute");
+    let change = ["topic", "config", "set", "archive", "highwater.protected=true"];
+    assert!(run(&change).stderr().contains("cluster upgrade finalize"));
     check_that_only_gated_items_fail(nodes);
     cli(nodes, "cluster upgrade finalize");
-    run(&change).assert_ok("a config of level 5");
-    run(&long_lock).assert_ok("a lock of level 5");
-    json(nodes, "topic describe from-schedule");
+    run(&change).assert_ok("a config of the newest level");
 }
 
 fn check_that_only_gated_items_fail(nodes: &FixedNodes) {

@@ -6,17 +6,16 @@ use crate::security::fixture::text;
 use crate::share::member::{ACCEPT, Member, deliveries};
 use crate::share::queue::Queue;
 use crate::support::load::{Load, assert_exactly_once, read_all};
-use crate::support::{Cluster, Finished, HIGHWATER, have, wait_for};
+use crate::support::{Finished, HIGHWATER, have, wait_for};
 use crate::transactions::wire::exchange;
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{IncrementalAlterConfigsRequest, InitProducerIdRequest};
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// `.ci/released` builds it.
 pub const LAST_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.5.0");
-const PARTITIONS: i32 = 6;
+pub const PARTITIONS: i32 = 6;
 const GROUP_RESOURCE: i8 = 32;
 
 #[test]
@@ -71,7 +70,7 @@ fn an_upgrade_under_load_can_be_undone() {
     type_in(&nodes, "cluster restore --topic tiered --as restored --yes").assert_ok("cluster restore");
     assert_eq!(nodes.json(&["topic", "describe", "restored"])["configs"]["highwater.schedule.paused"], "false");
 
-    assert_finalizing_shuts_out(&mut nodes, &load, LAST_RELEASE);
+    assert_finalizing_shuts_out(&mut nodes, &load);
     load.finish();
     assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
 }
@@ -97,109 +96,25 @@ fn assert_new_commands_ask_only_before_losses(nodes: &FixedNodes) {
     assert!(!is_done && told.contains("scheduled records"), "{told}");
 }
 
-mod variants {
-    use super::*;
-    use kafka_protocol::ResponseError::InvalidConfig;
-
-    /// `.ci/released 0.4.0` builds it.
-    const LEVEL_FOUR_RELEASE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/highwater-0.4.0");
-    const NEW_GROUP_CONFIG: &str = "consumer.assignment.interval.ms=100";
-    const NEW_COMMANDS: [&str; 9] = [
-        "tier disable tiered",
-        "topic config set tiered highwater.tier.download=true",
-        "cluster restore --topic tiered --as copy --yes",
-        "broker config set default max.connections.per.ip.overrides=localhost:500",
-        "schema config set compatibility=FULL",
-        "topic config set t highwater.key.schema.validation=id",
-        "acl add alice may read subject common",
-        "topic create later --config highwater.schedule.target=jobs",
-        "group config set mailers highwater.share.backoff.ms=1000",
-    ];
-
-    #[test]
-    #[ignore = "slow: .ci/slow runs it"]
-    fn an_upgrade_from_level_four_can_be_undone_until_it_is_finalized() {
-        if !have(LEVEL_FOUR_RELEASE, &["--version"]) {
-            return;
-        }
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut nodes = FixedNodes::in_network(86, Path::new(LEVEL_FOUR_RELEASE), folder.path(), Format::Three);
-        let mut load = start_under_load(&mut nodes);
-
-        // Each release replays the journal of the other.
-        for node in 1..=3 {
-            nodes.kill(node);
-            restart(&mut nodes, &load, node, HIGHWATER);
-            if node < 3 {
-                assert_refused(&nodes, "cluster upgrade finalize", "node 3 runs release 0.4.0; upgrade it");
-            }
-        }
-        let status = nodes.json(&["cluster", "upgrade", "status"]);
-        assert!(
-            status["level"] == 4 && status["is_finalized"] == false && status["oldest_release"] == "0.4",
-            "{status}"
-        );
-        assert!(type_in(&nodes, "doctor").stdout().contains("highwater cluster upgrade finalize"));
-        NEW_COMMANDS.iter().for_each(|command| assert_refused(&nodes, command, "highwater cluster upgrade finalize"));
-        let queue = Queue::open(&nodes.bootstrap(), "jobs");
-        assert_eq!(queue.try_configure(NEW_GROUP_CONFIG), Err(InvalidConfig));
-        // The cluster's first share group must not end the way back.
-        queue.send(0..30);
-        let mut member = Member::join(&queue, "worker");
-        assert_eq!(member.take_all(30), deliveries(0..30, 1));
-        member.settle(0..20, ACCEPT);
-        set_configs_again(&nodes);
-        force_snapshots(&nodes);
-
-        for node in 1..=3 {
-            if node == 2 {
-                nodes.kill(node)
-            } else {
-                nodes.stop(node)
-            }
-            // Releases up to 0.2.0 need the format to be the number 1, and print any other value.
-            let identity =
-                fs::read_to_string(nodes.dir.join(format!("node-{node}/data/meta.json"))).expect("an identity");
-            let format = serde_json::from_str::<serde_json::Value>(&identity).expect("JSON")["version"].clone();
-            assert!(
-                if node == 2 { format.to_string().contains("stop it with SIGTERM") } else { format == 1 },
-                "{format}"
-            );
-            restart(&mut nodes, &load, node, LEVEL_FOUR_RELEASE);
-        }
-        assert_eq!(queue.starts(), [20]);
-        assert!(!nodes.json(&["topic", "describe", "jobs"])["configs"].to_string().contains("highwater.schedule"));
-
-        assert_finalizing_shuts_out(&mut nodes, &load, LEVEL_FOUR_RELEASE);
-        assert_eq!(nodes.json(&["balance", "status"])["enabled"], false);
-        queue.configure(NEW_GROUP_CONFIG);
-        for command in &NEW_COMMANDS[3..5] {
-            type_in(&nodes, command).assert_ok("a new feature");
-        }
-        load.finish();
-        assert_exactly_once(&load.acks, &read_all(&nodes.bootstrap(), "t", PARTITIONS));
-    }
-}
-
 /// Upgrades all nodes and finalizes. The older release must then refuse a node's directory.
-fn assert_finalizing_shuts_out(nodes: &mut FixedNodes, load: &Load, release: &str) {
+fn assert_finalizing_shuts_out(nodes: &mut FixedNodes, load: &Load) {
     for node in 1..=3 {
         nodes.stop(node);
         restart(nodes, load, node, HIGHWATER);
     }
     assert!(type_in(nodes, "cluster upgrade finalize").assert_ok("finalize").stdout().contains("feature level 6"));
     nodes.stop(2);
-    nodes.binary = release.into();
+    nodes.binary = LAST_RELEASE.into();
     nodes.start(2);
     wait_for("the release refuses the directory, and says why", DEADLINE, || {
-        log_of(nodes, 2).contains("this node needs Highwater 0.6 or later").then_some(())
+        nodes.log(2).contains("this node needs Highwater 0.6 or later").then_some(())
     });
     nodes.kill(2);
     restart(nodes, load, 2, HIGHWATER);
 }
 
 /// Starts a new cluster with some topics, and a producer that writes to the topic `t`.
-fn start_under_load(nodes: &mut FixedNodes) -> Load {
+pub fn start_under_load(nodes: &mut FixedNodes) -> Load {
     (1..=3).for_each(|node| nodes.start(node));
     nodes.wait_whole();
     type_in(nodes, &format!("topic create t --partitions {PARTITIONS}")).assert_ok("topic create");
@@ -225,7 +140,7 @@ fn set_configs_again(nodes: &FixedNodes) {
     }
 }
 
-fn type_in(nodes: &FixedNodes, command: &str) -> Finished {
+pub fn type_in(nodes: &FixedNodes, command: &str) -> Finished {
     nodes.cli(&Vec::from_iter(command.split(' ')))
 }
 
@@ -235,9 +150,9 @@ fn assert_refused(nodes: &FixedNodes, command: &str, words: &str) {
     assert!(!refused.ok() && refused.stderr().contains(words), "{command}: {}", refused.stderr());
 }
 
-fn wait_ready(nodes: &FixedNodes, node: u16) {
+pub fn wait_ready(nodes: &FixedNodes, node: u16) {
     wait_for(&format!("node {node} is ready with {}", nodes.binary()), DEADLINE, || {
-        let log = log_of(nodes, node);
+        let log = nodes.log(node);
         (log.rfind("health: ready") > log.rfind("opening the metadata log")).then_some(())
     });
     nodes.wait_whole();
@@ -262,38 +177,4 @@ fn force_snapshots(nodes: &FixedNodes) {
         });
     }
     wait_for("each node has a snapshot", DEADLINE, || (1..=3).all(has_snapshot).then_some(()));
-}
-
-/// `RELEASED_BINARY=FILE cargo test --test integration a_link_waits -- --ignored`
-#[test]
-#[ignore = "needs the binary of a release before 0.4"]
-fn a_link_waits_for_the_upgrade_and_moves_the_producer_ids() {
-    let released = PathBuf::from(std::env::var_os("RELEASED_BINARY").expect("RELEASED_BINARY names the binary"));
-    let (source, folder) = (Cluster::start("link-upgrade", 1, &[]), tempfile::tempdir().expect("a folder"));
-    source.create_topic("t", 1, 1, &[]);
-    let mut nodes = FixedNodes::new(&released, folder.path(), Format::Two);
-    nodes.start_all();
-    let first = nodes.bootstrap().split(',').next().expect("an address").to_string();
-    let new_producer = || {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
-        wait_for("a producer id", DEADLINE, || exchange(&first, 4, &request).filter(|it| it.error_code == 0))
-            .producer_id
-            .0
-    };
-    let create = format!("mirror create l --source {} --topics t", source.bootstrap());
-    for node in 1..=3 {
-        nodes.stop(node);
-        nodes.binary = HIGHWATER.into();
-        nodes.start(node);
-        wait_ready(&nodes, node);
-        assert!(new_producer() < 1 << 40);
-        assert_refused(&nodes, &create, "upgrade all nodes first");
-    }
-    type_in(&nodes, "cluster upgrade finalize").assert_ok("finalize");
-    type_in(&nodes, &create).assert_ok("mirror create");
-    assert!(new_producer() >= 1 << 40, "the broker has dropped its block");
-}
-
-fn log_of(nodes: &FixedNodes, node: u16) -> String {
-    fs::read_to_string(nodes.dir.join(format!("node-{node}/log"))).unwrap_or_default()
 }

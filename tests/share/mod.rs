@@ -11,7 +11,6 @@
 //! security   ACLs and quotas
 //! codecs     our messages beside those of Java's client
 //! failover   killed leaders and coordinators
-//! upgrade    a rolling upgrade from a release without share groups
 //! ```
 
 mod bad_input;

@@ -5,7 +5,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `access` | ACLs as sentences and as messages |
-//! | `can_stop`, `vote`, `moves`, `losses` | decisions of a service, which a command makes itself for an older node |
+//! | `can_stop`, `vote`, `moves`, `losses` | decisions that a service and a command share |
 //! | `members` | the hashes by which a set of `apply` remembers objects |
 //! | `messages` | messages as maps of their fields, for templates and JSON |
 //! | `passwords` | the keys that stand for a new password |

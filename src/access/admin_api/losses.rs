@@ -171,7 +171,6 @@ pub fn of_bucket(topic: &str, described: Option<&DescribeTierResponse>, keeps_fu
         return loss(LossKind::Tiered, None, words);
     };
     let (mut lost, mut fullest, mut is_certain) = (Vec::new(), Vec::new(), true);
-    // A node of release 0.4 tells no disks.
     let by_partition = described.disks.chunk_by(|a, b| a.partition == b.partition).chain(std::iter::repeat(&[][..]));
     for (one, disks) in described.partitions.iter().zip(by_partition) {
         // A silent replica may lack all records. Below level 6 any replica may lead next, and its start then counts.

@@ -1,5 +1,4 @@
-//! Decides how a removed broker's node leaves the metadata quorum. The command line uses this too, so that it can
-//! remove brokers through nodes of older releases.
+//! Decides how a removed broker's node leaves the metadata quorum. The command line and the console both use this.
 
 use crate::can_stop::roll_call::is_silent;
 use highwater_proto::admin::{DescribeQuorumResponse, Liveness, Node, QuorumReplica};

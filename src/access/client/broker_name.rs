@@ -4,7 +4,6 @@
 //! them.
 
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Feature;
 
 /// The name under which brokers send markers, verifications and share states. Followers call themselves `replica-N`.
 pub(crate) const COORDINATOR: &str = "highwater-broker";
@@ -14,12 +13,11 @@ pub fn of(name: &str, image: &Image) -> String {
     format!("{name}@{}", image.lineage())
 }
 
-/// Tells whether a caller is a broker of another cluster or history. Releases before 0.5 name no lineage, and are
-/// foreign once the cluster's level shuts them out.
+/// Tells whether a caller is a broker of another cluster or history. A broker without a lineage has a skipped release.
 pub fn is_foreign(client_id: &str, image: &Image) -> bool {
     match client_id.split_once('@') {
         Some((_, lineage)) => lineage.parse() != Ok(image.lineage()),
-        None => (client_id == COORDINATOR || client_id.starts_with("replica-")) && image.allows(Feature::Sections),
+        None => client_id == COORDINATOR || client_id.starts_with("replica-"),
     }
 }
 
@@ -27,7 +25,6 @@ pub fn is_foreign(client_id: &str, image: &Image) -> bool {
 mod tests {
     use super::*;
     use highwater_ids::ClusterId;
-    use highwater_metadata::levels::LEVEL_FEATURE;
     use highwater_proto::metadata::{Recoveries, Recovery};
     use std::sync::Arc;
     use uuid::Uuid;
@@ -37,12 +34,11 @@ mod tests {
         let image = Image { cluster_id: ClusterId(Uuid::from_u128(1)), ..Image::default() };
         let other = Image { cluster_id: ClusterId(Uuid::from_u128(2)), ..Image::default() };
         let all = vec![Recovery { id: Uuid::from_u128(3).to_string(), ..Recovery::default() }];
-        let mut recovered = Image { recoveries: Arc::new(Recoveries { all, ..Default::default() }), ..image.clone() };
-        recovered.features.insert(LEVEL_FEATURE.into(), 5);
+        let recovered = Image { recoveries: Arc::new(Recoveries { all, ..Default::default() }), ..image.clone() };
         for (caller, receiver) in [(&image, &other), (&image, &recovered), (&recovered, &image)] {
             assert!(is_foreign(&of("replica-2", caller), receiver) && !is_foreign(&of("replica-2", caller), caller));
         }
-        assert!(!is_foreign("replica-2", &image) && is_foreign("replica-2", &recovered));
+        assert!(is_foreign("replica-2", &image));
         assert!(!is_foreign("highwater-canary", &recovered));
     }
 }

@@ -9,7 +9,7 @@ configs! {
     DISK_FREE_PERCENT: u64 =
         define("highwater.balance.disk.free.percent", "10", int(0, 100)).changes(ForController);
     /// Whether the controller evens out the brokers by itself. With auto it does unless the cluster was created by a
-    /// release before 0.3.
+    /// release without a balancer.
     ENABLE: String = define("highwater.balance.enable", "auto", Kind::OneOfAnyCase(&["auto", "true", "false"]))
         .changes(ForController);
     /// Time for which the balancer leaves a topic alone after a client has chosen its replicas or cancelled a move.

@@ -33,7 +33,7 @@ pub fn expand_home(path: &str) -> Result<PathBuf, String> {
 /// Returns the path with `home` in place of a leading `~`. Refuses `~user` and `$VARIABLE`, which would become the
 /// names of directories.
 ///
-/// A path that exists as it is written stays unchanged, because releases up to 0.2 stored data there.
+/// A path that exists as it is written stays unchanged, because an old release may have stored data there.
 fn expand(path: &str, home: Option<&str>) -> Result<String, String> {
     if !path.starts_with(['~', '$']) {
         return Ok(path.to_string());

@@ -63,11 +63,6 @@ configs! {
     DEFERRED_MAX: i32 = define("highwater.share.deferred.max", "100000", int(1, DEFERRED_RECORDS_MAX));
 }
 
-/// Whether this is one of the group configs for back-off and order.
-pub fn is_job_config(name: &str) -> bool {
-    JOB_CONFIGS.iter().any(|definition| definition.name == name)
-}
-
 configs! {
     BROKER_CONFIGS: Broker;
     MIN_SESSION_TIMEOUT: i32 = lowest("group.share.min.session.timeout.ms", "45000", POSITIVE);

@@ -6,7 +6,7 @@ tonic::include_proto!("highwater.admin.v1");
 pub const STALE_HEADER: &str = "highwater-stale-ms";
 
 impl TopicTraffic {
-    /// Tells whether the figures cover all partitions. A node before 0.5.0 never sets `incomplete`.
+    /// Tells whether the figures cover all partitions.
     pub fn is_complete(&self) -> bool {
         !self.incomplete && self.topic.as_ref().is_some_and(|topic| topic.without_leader == 0)
     }

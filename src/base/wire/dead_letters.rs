@@ -6,10 +6,10 @@ pub const OFFSET_HEADER: &str = "__dlq.errors.offset";
 pub const GROUP_HEADER: &str = "__dlq.errors.group";
 pub const DELIVERY_COUNT_HEADER: &str = "__dlq.errors.delivery.count";
 pub const MESSAGE_HEADER: &str = "__dlq.errors.message";
-/// Tells the record's topic from a later one with the same name. Letters of Kafka and of release 0.4 lack it.
+/// Tells the record's topic from a later one with the same name. Old letters and those of Kafka lack it.
 pub const TOPIC_ID_HEADER: &str = "__dlq.highwater.topic.id";
 /// The leader epoch in which the letter was written. If its offset has a record of a later epoch, the log has lost the
-/// dead record in a restore, a recovery or an unclean election. Letters of Kafka and of release 0.4 lack it.
+/// dead record in a restore, a recovery or an unclean election. Old letters and those of Kafka lack it.
 pub const LEADER_EPOCH_HEADER: &str = "__dlq.highwater.leader.epoch";
 
 /// The headers of a record that a redrive has appended to a topic: the group, and the dead record's offset.

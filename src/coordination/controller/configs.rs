@@ -12,7 +12,6 @@ use highwater_config::sasl::MECHANISMS;
 use highwater_config::tls::{PROTOCOLS, SUITES};
 use highwater_config::{broker, dynamic, group, sign_on, topic};
 use highwater_metadata::command::{Command, ConfigChange, ConfigResource, MetadataError};
-use highwater_metadata::config_edit;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::IntentError;
 use highwater_metadata::needed_features;
@@ -25,8 +24,8 @@ use highwater_tier::configs::{TierDefaults, check_configs};
 pub(crate) fn missing_defaults(image: &Image, given: &BrokerConfigs) -> ConfigChange {
     let known = image.configs.of(&ConfigResource::BrokerDefault);
     let is_missing = |name: &str| dynamic::change_of(name) == Change::ClusterWide && !known.contains_key(name);
-    let is_allowed = |name, value| needed_features::of_config(name, value).is_none_or(|feature| image.allows(feature));
-    let missing = given.given.iter().filter(|(name, value)| is_missing(name) && is_allowed(name, value));
+    let is_allowed = |name| needed_features::of_config(name).is_none_or(|feature| image.allows(feature));
+    let missing = given.given.iter().filter(|(name, _)| is_missing(name) && is_allowed(name));
     let set = missing.map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
     ConfigChange { resource: ConfigResource::BrokerDefault, set }
 }
@@ -108,10 +107,8 @@ fn check(
                 }
             }
             let given = &with_dynamic_bounds(image, given);
-            let change = normalise_each(change, |name, value| {
-                let value = group::normalise(name, value, given).map_err(|e| e.to_string())?;
-                config_edit::check_bound_of_level(image, given, name, &value).map(|()| value)
-            })?;
+            let change =
+                normalise_each(change, |name, value| group::normalise(name, value, given).map_err(|e| e.to_string()))?;
             group::SESSION_KEYS.into_iter().try_for_each(|keys| check_pair(image, given, &change, keys))?;
             Ok(change)
         }

@@ -387,7 +387,7 @@ impl Controller {
         }
     }
 
-    /// Commits an entry that changes nothing. Nodes of every release can apply it.
+    /// Commits an entry that changes nothing.
     pub(super) async fn barrier(&self) -> Result<RaftIndex, ControllerError> {
         Ok(self.propose(Command::ChangeGroups { changes: Vec::new() }).await?.0)
     }

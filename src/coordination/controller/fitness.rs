@@ -34,7 +34,7 @@ struct BrokerFitness {
     handicaps: Arc<Handicaps>,
 }
 
-/// The handicaps of all brokers at one moment. A broker of an older release has none.
+/// The handicaps of all brokers at one moment.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterHandicaps(pub BTreeMap<BrokerId, Arc<Handicaps>>);
 

@@ -19,8 +19,8 @@ const SETTINGS_BYTES_MAX: u64 = 32 * 1024;
 pub(crate) fn plan(image: &Image, changes: Vec<MirrorChange>) -> Plan<()> {
     let mut packer = Packer::new(PARTITIONS_PER_COMMAND_MAX, PARTITIONS_PER_COMMAND_MAX);
     let mut has_own_ids = producer_ids::has_own_base(image);
-    // Releases before 0.4 cannot read even a refused command, so the first link is tried on a copy of the image.
-    let mut trial = (image.mirrors.is_unused() || !has_own_ids).then(|| image.clone());
+    // A refused link must not move the producer ids, so it is tried on a copy of the image first.
+    let mut trial = (!has_own_ids).then(|| image.clone());
     let mut plan_one = |mut change: MirrorChange| {
         check(&change)?;
         check_not_outdated(image, &change)?;

@@ -50,15 +50,18 @@ fn base_from(chance: u64) -> i64 {
 mod tests {
     use super::*;
     use highwater_ids::{ClusterId, RaftIndex};
+    use highwater_proto::metadata::NotesChange;
+    use highwater_proto::metadata::change::Kind;
     use uuid::Uuid;
 
     #[test]
     fn new_clusters_count_from_bases_of_their_own_and_older_ones_from_zero() {
         let first_id = |cluster: u128, is_new: bool| {
             let mut image = Image { cluster_id: ClusterId(Uuid::from_u128(cluster << 30)), ..Image::default() };
-            if is_new {
-                image.apply(RaftIndex(1), &crate::balance::notes::mark_new_cluster(&image));
-            }
+            image.apply(
+                RaftIndex(1),
+                &Kind::Notes(NotesChange { marks_new_cluster: is_new, ..Default::default() }).into(),
+            );
             with_base(&image, ProducerId(0)).0
         };
         assert_eq!(first_id(1, false), 0);

@@ -3,11 +3,12 @@
 use futures::future::join_all;
 use highwater_client::peers;
 use highwater_ids::BrokerId;
+use highwater_metadata::image::Image;
 use highwater_metadata::levels::{FINALIZE_COMMAND, Level};
 use highwater_metadata::quorum::Quorum;
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_platform::address::host_and_port;
-use highwater_proto::cluster::{DescribeAnswer, LevelRange};
+use highwater_proto::cluster::LevelRange;
 use highwater_wire::grpc_error;
 use std::collections::BTreeMap;
 
@@ -49,7 +50,7 @@ async fn ask(quorum: &Quorum, mut node: NodeRelease) -> NodeRelease {
     match peers::describe(quorum.connector(), &node.address, quorum.lineage_text()).await {
         Ok(answer) if !peers::is_from(&answer, node.id) => node.silence = Some("it has another data directory".into()),
         Ok(answer) => {
-            node.level = level_of(&answer).or(node.level).or(Some(Level(2)));
+            node.level = Some(Level::of_range(answer.levels));
             node.version = Some(answer.version).filter(|version| !version.is_empty()).or(node.version);
         }
         Err(status) => node.silence = Some(grpc_error::reason(&status)),
@@ -57,13 +58,10 @@ async fn ask(quorum: &Quorum, mut node: NodeRelease) -> NodeRelease {
     node
 }
 
-/// Returns `None` for the releases 0.1 and 0.2, whose descriptions are alike.
-fn level_of(answer: &DescribeAnswer) -> Option<Level> {
-    match answer.levels {
-        Some(range) => Some(Level::of_field(range.newest)),
-        None if !answer.version.is_empty() => Some(Level::of_release(&answer.version).min(Level::UNANNOUNCED_MAX)),
-        None => (!answer.admin_address.is_empty()).then_some(Level(3)),
-    }
+/// Returns the level that all running nodes must know before a cluster without a stored level gets one. The former
+/// release may still be rolled back in such a cluster, and only an operator may end that.
+pub fn needed_for_first_level(image: &Image) -> Level {
+    if image.is_new_cluster() { Level::OLDEST } else { Level::newest() }
 }
 
 /// Returns the reasons why the level cannot rise to `target`, for people.
@@ -73,8 +71,8 @@ pub fn obstacles(nodes: &[NodeRelease], target: Level) -> Vec<String> {
             Some(format!("node {} does not respond ({why}); start it, or remove it", node.id.node))
         }
         (None, Some(level)) if level < target => {
-            let release = node.version.clone().unwrap_or_else(|| level.first_release());
-            Some(format!("node {} runs release {release}; upgrade it", node.id.node))
+            let release = node.version.as_ref().map_or("an earlier release".into(), |name| format!("release {name}"));
+            Some(format!("node {} runs {release}; upgrade it", node.id.node))
         }
         _ => None,
     };
@@ -86,17 +84,9 @@ pub fn refusal(reasons: &[String]) -> String {
     format!("the upgrade is not finalized: {}", reasons.join(". Also, "))
 }
 
-/// Checks that a node can run at the cluster's level. `unannounced` is its level if it announces none.
-pub(crate) fn check_range(
-    level: Level,
-    node: BrokerId,
-    range: Option<LevelRange>,
-    unannounced: Level,
-) -> Result<(), String> {
-    let (oldest, newest) = match range {
-        Some(range) => (Level::of_field(range.oldest), Level::of_field(range.newest)),
-        None => (Level::OLDEST, unannounced.min(Level::UNANNOUNCED_MAX)),
-    };
+/// Checks that a node can run at the cluster's level.
+pub(crate) fn check_range(level: Level, node: BrokerId, range: Option<LevelRange>) -> Result<(), String> {
+    let (oldest, newest) = (Level::of_field(range.unwrap_or_default().oldest), Level::of_range(range));
     if level > newest {
         let release = level.first_release();
         Err(format!("the cluster is at feature level {level}; upgrade node {node} to release {release} or later"))
@@ -117,14 +107,13 @@ mod tests {
 
     #[test]
     fn a_node_is_admitted_only_within_its_range() {
-        let check = |level, range: Option<(i32, i32)>, unannounced| {
-            let range = range.map(|(oldest, newest)| LevelRange { oldest, newest });
-            check_range(Level(level), BrokerId(2), range, Level(unannounced))
+        let check = |level, range: Option<(i32, i32)>| {
+            check_range(Level(level), BrokerId(2), range.map(|(oldest, newest)| LevelRange { oldest, newest }))
         };
-        assert_eq!((check(4, None, 4), check(4, Some((1, 5)), 5), check(5, Some((5, 9)), 5)), (Ok(()), Ok(()), Ok(())));
-        assert!(check(4, None, 3).unwrap_err().contains("upgrade node 2 to release 0.4"));
-        assert!(check(5, None, 5).is_err(), "a build that announces no level knows none");
-        assert!(check(4, Some((5, 9)), 5).unwrap_err().contains("upgrade to release 0.5 first"));
+        assert_eq!((check(5, Some((1, 5))), check(5, Some((5, 9)))), (Ok(()), Ok(())));
+        assert!(check(5, None).unwrap_err().contains("upgrade node 2 to release 0.5"));
+        assert!(check(6, Some((1, 5))).unwrap_err().contains("upgrade node 2 to release 0.6"));
+        assert!(check(5, Some((6, 7))).unwrap_err().contains("upgrade to release 0.6 first"));
     }
 
     #[test]
@@ -134,13 +123,13 @@ mod tests {
             address: String::new(),
             is_needed,
             silence: is_silent.then(|| "refused".into()),
-            version: None,
+            version: Some(format!("0.{level}.0")),
             level: Some(Level(level)),
         };
         let nodes =
-            [node(1, true, false, 5), node(2, false, false, 4), node(3, true, true, 5), node(4, false, true, 4)];
+            [node(1, true, false, 6), node(2, false, false, 5), node(3, true, true, 6), node(4, false, true, 5)];
         let expected =
-            ["node 2 runs release 0.4; upgrade it", "node 3 does not respond (refused); start it, or remove it"];
-        assert_eq!(obstacles(&nodes, Level(5)), expected);
+            ["node 2 runs release 0.5.0; upgrade it", "node 3 does not respond (refused); start it, or remove it"];
+        assert_eq!(obstacles(&nodes, Level(6)), expected);
     }
 }

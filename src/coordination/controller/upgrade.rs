@@ -1,13 +1,12 @@
 //! Stores and raises the feature level, and admits only nodes that can run at it.
 //!
-//! A release that knows no levels ignores the stored one, so it must be shut out before the level rises:
+//! A node may be rolled back between the check and the commit, so older releases are shut out before the level rises:
 //!
 //! ```text
 //! finalize ─→ barrier ─→ ask all nodes ─→ each raises its directory's format ─→ FinalizeFeature
 //!                                              └→ AwaitAttempts ─→ the level has not risen ─→ lowers the format again
 //! ```
 
-use super::balance::notes;
 use super::controller::Controller;
 use super::error::ControllerError;
 use super::releases::{self, NodeRelease};
@@ -16,10 +15,12 @@ use highwater_client::peers;
 use highwater_config::general::FINALIZE_AFTER;
 use highwater_ids::{BrokerId, RaftIndex};
 use highwater_metadata::command::Command;
-use highwater_metadata::levels::{FINALIZE_COMMAND, LEVEL_FEATURE, Level, UpgradeRequest};
+use highwater_metadata::levels::{self, FINALIZE_COMMAND, LEVEL_FEATURE, Level, UpgradeRequest};
 use highwater_platform::stop::stopped;
 use highwater_platform::{clock, simulated};
 use highwater_proto::cluster::{LevelRange, PrepareLevelRequest};
+use highwater_proto::metadata::NotesChange;
+use highwater_proto::metadata::change::Kind;
 use highwater_wire::grpc_error;
 use std::time::Duration;
 use tokio::sync::{RwLockReadGuard, watch};
@@ -34,12 +35,11 @@ impl Controller {
         &self,
         node: BrokerId,
         range: Option<LevelRange>,
-        unannounced: Level,
     ) -> Result<RwLockReadGuard<'_, ()>, ControllerError> {
         self.check_controller()?;
         self.store_first_level().await?;
         let guard = self.level_change.read().await;
-        let check = |level| releases::check_range(level, node, range, unannounced).map_err(ControllerError::Refused);
+        let check = |level| releases::check_range(level, node, range).map_err(ControllerError::Refused);
         check(self.quorum.image().level())?;
         if check(Level::newest()).is_err() {
             // An attempt to finalize may have ended with an unknown outcome.
@@ -78,7 +78,7 @@ impl Controller {
     pub async fn run_upgrades(&self, mut stop: watch::Receiver<bool>) {
         let (mut leadership, mut upgraded_since) = (self.quorum.leadership(), None);
         let looking = async {
-            while self.quorum.image().level() < Level::newest() {
+            while self.quorum.image().stored_level() < Some(Level::newest()) {
                 if !leadership.borrow_and_update().is_controller || self.store_first_level().await.is_err() {
                     upgraded_since = None;
                 } else if let Some(wait) = self.config.kafka.get(FINALIZE_AFTER) {
@@ -108,11 +108,11 @@ impl Controller {
         }
     }
 
-    /// Stores the level of a cluster that has none. It must come before the first registration of an upgraded broker,
-    /// which replaces the broker's old release in the image.
+    /// Stores the level of a cluster that has none at which this release runs. No node serves before that.
     ///
     /// A new cluster begins at the newest level of its members. It has no data that a rollback could misread, so its
-    /// nodes raise their formats only when they see the level.
+    /// nodes raise their formats only when they see the level. Any other cluster gets the oldest level, once no node of
+    /// an earlier release responds.
     async fn store_first_level(&self) -> Result<(), ControllerError> {
         if self.quorum.image().stored_level().is_some() {
             return Ok(());
@@ -123,12 +123,18 @@ impl Controller {
         if image.stored_level().is_some() {
             return Ok(());
         }
-        let is_new = image.brokers.is_empty() && image.topics.is_empty();
-        if is_new && !image.notes.balances_by_default {
-            self.propose(notes::mark_new_cluster(&image)).await?;
+        let (is_new, mut level) = (image.is_new_cluster(), Level::newest());
+        for node in releases::ask_all(&self.quorum).await.into_iter().filter(|node| node.silence.is_none()) {
+            level = level.min(node.level.unwrap_or(level));
+            if level < releases::needed_for_first_level(&image) {
+                let why = levels::skipped_release(node.id.node.0, &node.version.unwrap_or_default());
+                return Err(ControllerError::Refused(why));
+            }
         }
-        let levels = releases::ask_all(&self.quorum).await.into_iter().filter_map(|node| node.level);
-        let level = levels.fold(if is_new { Level::newest() } else { image.level() }, Level::min);
+        // A silent node may return with a release that ignores levels. It cannot decode this entry, so it gets no later
+        // one, and Raft never elects it.
+        self.propose(Kind::Notes(NotesChange { marks_new_cluster: is_new, ..NotesChange::default() }).into()).await?;
+        let level = if is_new { level } else { Level::OLDEST };
         self.store_level(level).await?;
         if level < Level::newest() {
             logging::info!(feature_level = %level, "new features wait for `{FINALIZE_COMMAND}`, so that a rollback stays possible");

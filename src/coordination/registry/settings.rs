@@ -6,7 +6,6 @@ use super::error::{ErrorKind, Outcome, RegistryError};
 use super::names::{self, ALL_CONTEXTS, context_of, is_context, qualified};
 use super::view::{Shown, View};
 use highwater_metadata::image::bucket::Ownership;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::schemas::state::id_after_loss;
 use highwater_platform::clock;
 use highwater_proto::metadata::schema_edit::Kind;
@@ -143,7 +142,6 @@ impl View {
 
     /// Fails while the cluster cannot store schemas.
     pub fn check_open(&self) -> Outcome<()> {
-        self.image.require(Feature::Schemas).map_err(|error| ErrorKind::Unavailable.because(error.to_string()))?;
         let bucket = &self.image.tiers.bucket;
         if matches!(bucket.ownership, Ownership::Foreign { .. }) && self.schemas.is_empty() {
             return Err(ErrorKind::Unavailable.because(

@@ -18,7 +18,6 @@ use highwater_log::partition::compaction::error::CompactionError;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_metadata::levels::Feature;
 use highwater_platform::{clock, simulated, threads};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -121,19 +120,14 @@ pub(super) async fn compact(registry: Arc<PartitionRegistry>) {
     let mut busy: BTreeMap<TopicPartition, Option<Instant>> = BTreeMap::new();
     // Logs that were due at the last search, the dirtiest first.
     let mut waiting = VecDeque::new();
-    let mut refusal = None;
     loop {
         let image = registry.node.image.load_full();
         let settings = Settings::of(&registry, &image);
         limit.0.bytes_per_second.store(settings.bytes_per_second, Ordering::Relaxed);
         limit.0.is_stopped.store(!settings.is_enabled, Ordering::Relaxed);
-        let before = std::mem::replace(&mut refusal, image.require(Feature::Compaction).err());
-        if let (None, Some(refusal)) = (before, refusal) {
-            logging::info!("compacted topics wait: {refusal}");
-        }
         let now = clock::now();
         busy.retain(|_, rests_until| rests_until.is_none_or(|until| until > now));
-        if !settings.is_enabled || refusal.is_some() {
+        if !settings.is_enabled {
             waiting.clear();
         } else if passes.len() < settings.threads {
             if waiting.is_empty() {

@@ -7,7 +7,6 @@ use highwater_ids::*;
 use highwater_metadata::command::{DamageReport, MetadataError};
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::intent::{Intent, IntentAnswer, IntentError};
-use highwater_metadata::levels::Feature;
 use highwater_platform::threads;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,10 +91,7 @@ pub(super) async fn report_lost(registry: Arc<PartitionRegistry>, reports: Vec<D
         "the last in-sync replica was lost with its log folder: the partition stays offline until an eligible replica \
          returns, or until `highwater topic elect --unclean`"
     );
-    match registry.quorum.image().require(Feature::LossReports) {
-        Ok(()) => drop(submit(&registry, Intent::ReportLoss { broker, epoch, reports }).await),
-        Err(refusal) => logging::error!("the loss cannot be reported: {refusal}"),
-    }
+    submit(&registry, Intent::ReportLoss { broker, epoch, reports }).await;
 }
 
 /// Returns one result for each report, or none after an error.

@@ -33,8 +33,7 @@ pub(super) mod timing;
 
 /// Pause after a refused proposal, so that the leader does not propose again at each fetch.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
-/// A follower of release 0.1.0 repeats its old log start until it gets records. After this time its fetches count
-/// nevertheless.
+/// After this time a follower's fetches count, although it still reports a log start below the leader's.
 const OLD_START_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Actions that the caller must perform.

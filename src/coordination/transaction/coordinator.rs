@@ -19,7 +19,6 @@ use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::internal_topic::TopicCreator;
 use highwater_metadata::leadership_proof::LeadershipProof;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_replica::local_partitions::LocalPartitions;
 use highwater_wire::lossy;
@@ -95,9 +94,6 @@ impl Coordinator {
     pub async fn locate(&self, id: &str) -> Result<BrokerId, TransactionError> {
         let image = self.peers.image();
         if image.topic_by_name(TRANSACTIONS_TOPIC).is_none() {
-            if !image.allows(Feature::Transactions) {
-                return Err(TransactionError::OldBrokers);
-            }
             self.topic_creator.create(&self.shared.settings.topic, &image).await;
         }
         self.coordinator_of(id)
@@ -114,9 +110,6 @@ impl Coordinator {
             return Err(TransactionError::InvalidTimeout);
         }
         let image = self.peers.image();
-        if !image.allows(Feature::Transactions) {
-            return Err(TransactionError::OldBrokers);
-        }
         let outcome = self.state_of(id, &image)?.init(id, caller, timeout_ms, COMPLETION_WAIT).await;
         self.unless_deposed(id, &image, outcome).await
     }

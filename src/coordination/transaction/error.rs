@@ -8,8 +8,6 @@ pub enum TransactionError {
     Loading,
     #[error("the transaction coordinator is not available; try again, and check the replicas of __transaction_state")]
     NotAvailable,
-    #[error("transactions need feature level 2; upgrade all nodes, and run `highwater cluster upgrade finalize`")]
-    OldBrokers,
     #[error("the producer's previous transaction is still completing; try again")]
     Concurrent,
     #[error("a newer producer has this transactional id, or the transaction timed out")]
@@ -51,7 +49,6 @@ impl TransactionError {
             NotCoordinator
                 | Loading
                 | NotAvailable
-                | OldBrokers
                 | Concurrent
                 | UnknownPartition
                 | NotAttempted

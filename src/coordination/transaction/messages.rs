@@ -14,7 +14,7 @@ pub fn code_of(error: TransactionError) -> ErrorCode {
     match error {
         NotCoordinator | OldConnection => ErrorCode::NotCoordinator,
         Loading | TableFull | Shortage(_) => ErrorCode::CoordinatorLoadInProgress,
-        NotAvailable | OldBrokers => ErrorCode::CoordinatorNotAvailable,
+        NotAvailable => ErrorCode::CoordinatorNotAvailable,
         Concurrent => ErrorCode::ConcurrentTransactions,
         Fenced => ErrorCode::ProducerFenced,
         UnknownProducer => ErrorCode::InvalidProducerIdMapping,

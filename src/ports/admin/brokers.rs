@@ -102,7 +102,7 @@ impl BrokersService {
     }
 }
 
-pub(super) fn require_can_stop(broker: i32, verdict: &CanStopResponse) -> Result<(), Status> {
+fn require_can_stop(broker: i32, verdict: &CanStopResponse) -> Result<(), Status> {
     match verdict.can_stop {
         true => Ok(()),
         false => {

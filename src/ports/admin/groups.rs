@@ -30,7 +30,7 @@ mod reset_offsets;
 mod visible;
 
 /// How long the other coordinators may take to list their groups.
-const LIST_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
+const LIST_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1));
 const SILENCE: &str = "the group's coordinator did not answer; retry";
 const SILENCE_AFTER_CHANGE: &str =
     "the group's coordinator did not answer; check whether the change was made before you retry";

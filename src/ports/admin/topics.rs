@@ -35,7 +35,7 @@ mod elections;
 pub(crate) mod purge;
 
 /// How long the other nodes may take to report their offsets.
-const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1)).any_release();
+const LEADER_CALL: CallTerms = CallTerms::wait(Duration::from_secs(1));
 
 pub(crate) struct TopicsService {
     pub parts: Arc<AdminParts>,

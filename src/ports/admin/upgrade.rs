@@ -33,7 +33,7 @@ impl upgrade_server::Upgrade for UpgradeService {
             return Ok(Response::new(self.status().await));
         }
         self.parts.proven_image().await?;
-        // The controller asks the nodes too, but one of an older release could not name them.
+        // A controller of the former release knows no higher level, and so would not refuse.
         let (before, warnings) = tokio::join!(self.status(), self.changed_access(true));
         if !before.obstacles.is_empty() {
             return Err(Status::failed_precondition(releases::refusal(&before.obstacles)));
@@ -75,7 +75,8 @@ impl UpgradeService {
     async fn status(&self) -> UpgradeStatus {
         let nodes = releases::ask_all(&self.parts.quorum).await;
         let (level, newest) = (self.parts.image().level(), Level::newest());
-        let waiting = Feature::ALL.iter().filter(|feature| !level.has(**feature) && feature.waits_for_level());
+        let concerns_users = |feature: &Feature| !matches!(feature, Feature::ManyFetchLanes | Feature::MemberFields);
+        let waiting = Feature::ALL.iter().filter(|it| !level.has(**it) && concerns_users(it));
         let timer = self.parts.config.kafka.get(FINALIZE_AFTER).filter(|_| level < newest);
         let node = |node: &releases::NodeRelease| NodeRelease {
             node: node.id.node.0,

@@ -9,7 +9,7 @@ use highwater_ids::*;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::Intent;
-use highwater_metadata::levels::{Feature, Level};
+use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::error::MembershipError;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::raft::types::RaftNodeId;
@@ -32,8 +32,7 @@ pub(crate) async fn join(
     // Read the earlier folders of this node id before anything changes.
     let (lost_voter, lost_broker) = lost_folders(&node.quorum.status().members, &node.quorum.image(), joiner);
     let text = |directory: Option<DirectoryId>| directory.map(|id| id.to_string()).unwrap_or_default();
-    // The level of a broker that announces none is checked again when it registers.
-    let outcome = match controller.admit_release(joiner.node, request.levels, Level::UNANNOUNCED_MAX).await {
+    let outcome = match controller.admit_release(joiner.node, request.levels).await {
         Ok(_level_stays) => admit(node, (controller, sessions), request, joiner).await?,
         Err(ControllerError::NotController(_)) => Outcome::NotController(node.not_controller()),
         Err(error) => Outcome::Refused(error.to_string()),

@@ -227,7 +227,7 @@ impl ControllerChannel for Channel {
 impl Inner {
     async fn submit(&self, intent: Intent, lease: Lease, timeout: Duration) -> Result<IntentAnswer, SubmitError> {
         let (change, deadline) = (Change::of(&intent), clock::now() + timeout);
-        // The controller checks this too, but one of an older release does not.
+        // The controller checks this too, but one of an older release may be unable to decode the intent.
         intent.feature().map_or(Ok(()), |feature| self.node.quorum.image().require(feature))?;
         let mut stop = self.stop.clone();
         let (index, answer) = tokio::select! {

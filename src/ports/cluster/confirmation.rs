@@ -119,8 +119,6 @@ impl Confirmation<'_> {
             AwaitAppliedRequest { cluster_id: self.node.cluster.text(), raft_index: self.index.0, with_replicas };
         match client.await_applied(request).await {
             Ok(_) => true,
-            // A broker of release 0.1 cannot be asked.
-            Err(status) if status.code() == tonic::Code::Unimplemented => true,
             Err(_) => {
                 self.pool.forget(address);
                 false

@@ -1,10 +1,10 @@
 //! Keeps the format of this node's data directory at the cluster's feature level, so that older releases refuse it.
 //!
-//! The format rises *before* the level does, because release 0.4 would ignore the level, and might lead. If the level
+//! The format rises *before* the level does, because a node that is rolled back meanwhile might lead. If the level
 //! then does not rise, the format falls again, once a barrier has shown that the attempt is over.
 
 use futures::future::BoxFuture;
-use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
+use highwater_metadata::intent::{ControllerChannel, Intent, IntentAnswer};
 use highwater_metadata::levels::{Level, UpgradeRequest};
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::simulated;
@@ -19,7 +19,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The stored format of the data directory. `broker` implements it.
 pub trait DirectoryFormat: Send + Sync + 'static {
-    /// Returns the level that a release needs to open the directory. All levels up to 4 count as 4.
+    /// Returns the level that a release needs to open the directory.
     fn needed_level(&self) -> Level;
 
     /// Stores that level, durably.
@@ -38,6 +38,10 @@ pub struct FormatGuard {
 impl FormatGuard {
     pub fn new(directory: Arc<dyn DirectoryFormat>) -> FormatGuard {
         FormatGuard { directory, attempts: Arc::default(), prepared: Arc::default() }
+    }
+
+    pub(crate) fn needed_level(&self) -> Level {
+        self.directory.needed_level()
     }
 
     /// Shuts out the releases below `level`, before the cluster's level rises to it. The work goes on if the caller gives
@@ -100,16 +104,12 @@ impl FormatGuard {
 }
 
 fn cluster_level(quorum: &Quorum) -> Level {
-    quorum.image().level().clamp(Level::UNANNOUNCED_MAX, Level::newest())
+    quorum.image().level().min(Level::newest())
 }
 
 /// Returns once this node's image shows the outcome of every attempt that has begun.
 async fn await_attempts(quorum: &Quorum, controller: &dyn ControllerChannel) -> Result<(), String> {
-    let answer = match controller.submit(Intent::Upgrade(UpgradeRequest::AwaitAttempts), BARRIER_TIMEOUT).await {
-        // A controller of release 0.4 makes no attempts, and its barrier comes behind those of earlier controllers.
-        Err(SubmitError::Refused(_)) => controller.submit(Intent::Barrier, BARRIER_TIMEOUT).await,
-        answer => answer,
-    };
+    let answer = controller.submit(Intent::Upgrade(UpgradeRequest::AwaitAttempts), BARRIER_TIMEOUT).await;
     match answer.map_err(|error| error.to_string())? {
         IntentAnswer::Barrier(index) if quorum.image().index >= index => Ok(()),
         _ => Err("this node's metadata is behind the controller's".to_string()),

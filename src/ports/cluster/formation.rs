@@ -19,6 +19,7 @@ use super::wait_logger::WaitLogger;
 use highwater_client::peers;
 use highwater_config::node::NodeConfig;
 use highwater_ids::*;
+use highwater_metadata::levels::Level;
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_platform::{clock, random};
 use highwater_telemetry::health::Health;
@@ -212,6 +213,9 @@ async fn ask(node: &ClusterMember, id: BrokerId, address: &str) -> PeerState {
     };
     if answer.node_id != id.0 {
         return PeerState::Silent(format!("{address} answers as node {}: correct `controllers`", answer.node_id));
+    }
+    if let Err(why) = super::old_nodes::check(&answer, Level::OLDEST) {
+        return PeerState::Silent(why);
     }
     let directory = Uuid::parse_str(&answer.directory_id).map(DirectoryId);
     match (answer.initialized, parse_cluster(&answer.cluster_id), directory) {

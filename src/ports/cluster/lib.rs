@@ -15,6 +15,7 @@
 //! a broker without a quorum ─→ isolation ─→ Describe, at all nodes: should its clients look for other brokers?
 //! a node that has just started ─→ new_address ─→ TellAddress, at all nodes, while DNS caches may be outdated
 //! a node, when the level rises ─→ format_guard: older releases must refuse its data directory
+//! a node below the oldest level ─→ old_nodes ─→ Describe, at all nodes: does an earlier release still run?
 //! the survivors of a lost majority ─→ recovery: a new history, from the newest of their metadata
 //! a node that another cluster misses ─→ second_cluster: must its own cluster stop?
 //! a node whose folder was lost ─→ refill: logs the loss, and the progress of the repair
@@ -44,6 +45,7 @@ mod log_ends;
 mod membership;
 pub mod new_address;
 pub mod node;
+pub mod old_nodes;
 pub mod recovery;
 pub mod refill;
 mod second_cluster;

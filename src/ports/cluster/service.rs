@@ -8,7 +8,7 @@ use super::late_attempts::LateAttempts;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
-use super::{delays, disk_space, handicaps, new_address};
+use super::{delays, disk_space, handicaps, new_address, old_nodes};
 use highwater_controller::controller::Controller;
 use highwater_controller::error::ControllerError;
 use highwater_controller::liveness::{self, Verdict};
@@ -84,7 +84,7 @@ impl ClusterService {
         if !self.sessions.may_register(broker, registration.incarnation).await {
             return duplicate();
         }
-        let _level_stays = match self.controller.admit_release(broker, levels, registration.level()).await {
+        let _level_stays = match self.controller.admit_release(broker, levels).await {
             Ok(guard) => guard,
             Err(ControllerError::NotController(_)) => return Outcome::NotController(self.node.not_controller()),
             Err(error) => return Outcome::Refused(error.to_string()),
@@ -179,6 +179,10 @@ impl cluster_server::Cluster for ClusterService {
             // An error ends this loop, too. In either case the end of the stream is a hint that the broker may be gone.
             while let Ok(Some(message)) = inbound.message().await {
                 let answer = match checked_beat(&node, &message, connection) {
+                    // The broker then registers again, and that refusal names its step.
+                    Ok(beat) if old_nodes::is_shut_out(&node.quorum, beat.broker) => {
+                        Ok(answer_of(&node, Verdict::UnknownEpoch, None))
+                    }
                     Ok(_) if differs(&node, &agreement, &message) => {
                         logging::error!(
                             broker = message.broker_id,

@@ -72,15 +72,7 @@ impl ReplicaClient {
                 let request =
                     proto::LoadSharesRequest { cluster_id: self.cluster_id(), group: group.clone(), partitions };
                 let mut client = self.client(&address)?;
-                match client.load_shares(request).await {
-                    Ok(_) => {}
-                    // The connection to a node of an older release works, and other calls use it.
-                    Err(status) if status.code() == tonic::Code::Unimplemented => return Err(status),
-                    Err(status) => {
-                        self.forget(&address);
-                        return Err(status);
-                    }
-                }
+                client.load_shares(request).await.inspect_err(|_| self.forget(&address))?;
             }
         }
         Ok(())

@@ -7,7 +7,6 @@ use highwater_group::error::GroupError;
 use highwater_log::error::AppendError;
 use highwater_metadata::command::MetadataError;
 use highwater_metadata::intent::{IntentError, SubmitError};
-use highwater_metadata::levels::{Feature, NeedsLevel};
 use highwater_metadata::voters::request::VoterError;
 use highwater_records::error::RecordError;
 use highwater_replica::error::{LeaderHint, MirrorRefusal, PartitionError};
@@ -209,8 +208,7 @@ pub(crate) fn submit(error: &SubmitError) -> Code {
         SubmitError::NoController | SubmitError::Stopping => Code::NotController,
         SubmitError::Timeout(_) | SubmitError::Unreachable(_) => Code::RequestTimedOut,
         SubmitError::Refused(_) => Code::InvalidRequest,
-        SubmitError::NeedsLevel(NeedsLevel { feature: Feature::Access, .. }) => Code::UnsupportedVersion,
-        // Kafka's clients reach the other features only through configs.
+        // Kafka's clients reach the features only through configs.
         SubmitError::NeedsLevel(_) => Code::InvalidConfig,
     }
 }

@@ -50,8 +50,8 @@ struct FormatOnly {
 /// The locked data folder. The lock is released when this value is dropped.
 pub(crate) struct DataFolder {
     path: PathBuf,
-    /// The identity as it is stored, and whether a journal may hold records.
-    stored: Mutex<(Identity, bool)>,
+    /// The identity as it is stored.
+    stored: Mutex<Identity>,
     /// Whether the marker of a clean stop existed when this process started.
     clean_stop: bool,
     _lock: disk::FolderLock,
@@ -82,14 +82,8 @@ impl DataFolder {
                 why: String::from_utf8_lossy(&why).trim().to_string(),
             });
         }
-        let has_journal = identity.version != Format::Number(1);
         let clean_stop = disk::read_file(&path.join(CLEAN_STOP)).map_err(failed)?.is_some();
-        Ok(DataFolder {
-            path: path.to_path_buf(),
-            stored: Mutex::new((identity, has_journal)),
-            clean_stop,
-            _lock: lock,
-        })
+        Ok(DataFolder { path: path.to_path_buf(), stored: Mutex::new(identity), clean_stop, _lock: lock })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -101,11 +95,11 @@ impl DataFolder {
     }
 
     pub(crate) fn directory_id(&self) -> DirectoryId {
-        self.stored.lock().0.directory_id
+        self.stored.lock().directory_id
     }
 
     pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
-        self.stored.lock().0.cluster_id
+        self.stored.lock().cluster_id
     }
 
     pub(crate) fn was_clean(&self) -> bool {
@@ -115,35 +109,27 @@ impl DataFolder {
     /// Stores the id of the cluster that the folder belongs to. Call this only once the quorum holds metadata, because
     /// a folder with a cluster id and no metadata counts as having lost it.
     pub(crate) fn remember_cluster(&self, cluster: ClusterId) -> Result<(), BrokerError> {
-        self.store(|identity, _| identity.cluster_id = Some(cluster))
-    }
-
-    /// Stores in the format whether a journal may hold records.
-    pub(crate) fn set_journal(&self, has_journal: bool) -> Result<(), BrokerError> {
-        self.store(|identity, stored| {
-            *stored = has_journal;
-            identity.version = Format::of(identity.version.needed_level(), has_journal);
-        })
+        self.store(|identity| identity.cluster_id = Some(cluster))
     }
 
     pub(crate) fn needed_level(&self) -> Level {
-        self.stored.lock().0.version.needed_level()
+        self.stored.lock().version.needed_level()
     }
 
     /// Stores in the format which feature level a release needs to open the folder.
     pub(crate) fn set_needed_level(&self, level: Level) -> Result<(), BrokerError> {
-        self.store(|identity, has_journal| identity.version = Format::of(level, *has_journal))
+        self.store(|identity| identity.version = Format::of(level))
     }
 
     /// Changes the identity, durably.
-    fn store(&self, change: impl FnOnce(&mut Identity, &mut bool)) -> Result<(), BrokerError> {
+    fn store(&self, change: impl FnOnce(&mut Identity)) -> Result<(), BrokerError> {
         let mut stored = self.stored.lock();
-        let (mut identity, mut has_journal) = stored.clone();
-        change(&mut identity, &mut has_journal);
-        if identity != stored.0 {
+        let mut identity = stored.clone();
+        change(&mut identity);
+        if identity != *stored {
             write_identity(&self.path, &identity).map_err(|source| self.failed(source))?;
         }
-        *stored = (identity, has_journal);
+        *stored = identity;
         Ok(())
     }
 
@@ -195,7 +181,7 @@ impl DataFolder {
         let forgotten =
             disk::remove_dir_all(&self.metadata()).and_then(|()| known::forget_all(&self.path, log_folders));
         forgotten.map_err(|source| self.failed(source))?;
-        self.store(|identity, _| {
+        self.store(|identity| {
             (identity.directory_id, identity.cluster_id) = (DirectoryId(random::uuid()), None);
             identity.version = Format::of_new_directory();
         })?;

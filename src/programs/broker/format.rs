@@ -1,15 +1,15 @@
 //! The format of a data directory, as the field `version` of `meta.json` states it.
 //!
 //! A release refuses a format that it does not know. So a node raises the format before it writes anything that an
-//! older release would misread, and lowers it once that is gone.
+//! older release would misread.
 //!
-//! | format | the directory |
-//! |---|---|
-//! | 1 | has no journal of this run |
-//! | 2 | may have records that are only in a journal |
-//! | 3 and up | belongs to a cluster that is, or is about to be, at the feature level two above the format |
+//! | format | the directory | written by |
+//! |---|---|---|
+//! | 1 | has no journal of its last run | 0.1 to 0.5 |
+//! | 2 | may have records that are only in a journal | 0.3 to 0.5 |
+//! | 3 and up | belongs to a cluster that is, or is about to be, at the feature level two above the format | 0.5 and later |
 //!
-//! A raised format is stored as text: the number, a colon, and advice for the operator. Older releases print that text
+//! A format above 1 is stored as text: the number, a colon, and advice for the operator. Older releases print that text
 //! when they refuse it. Those up to 0.2.0 do so because they expect a number.
 
 use highwater_metadata::levels::Level;
@@ -27,34 +27,24 @@ pub(crate) enum Format {
 impl Format {
     /// A node copies its cluster's metadata before it knows the level. It lowers the format afterwards if it can.
     pub(crate) fn of_new_directory() -> Format {
-        Format::of(Level::newest(), false)
+        Format::of(Level::newest())
     }
 
-    /// Release 0.1.0 ignores a journal, and writes other records in the place of those in it. Release 0.4 ignores levels.
-    pub(crate) fn of(level: Level, has_journal: bool) -> Format {
-        let version = env!("CARGO_PKG_VERSION");
-        if level > Level::UNANNOUNCED_MAX {
-            Format::WithAdvice(format!(
-                "{}: this node needs Highwater {} or later, because its cluster is at feature level {level} or was being \
-                 finalized. This directory is NOT lost. Start {version} on it. If `highwater cluster upgrade status` then \
-                 shows a lower level, an older release can open it again",
-                level.0 - LEVEL_ABOVE_FORMAT,
-                level.first_release()
-            ))
-        } else if has_journal {
-            Format::WithAdvice(format!(
-                "2: Highwater {version} was not stopped cleanly, and its journal may hold the only copy of records. This \
-                 directory is NOT lost. Start {version} on it and stop it with SIGTERM; then an older release can open it"
-            ))
-        } else {
-            Format::Number(1)
-        }
+    pub(crate) fn of(level: Level) -> Format {
+        Format::WithAdvice(format!(
+            "{}: this node needs Highwater {} or later, because its cluster is at feature level {level} or was being \
+             finalized. This directory is NOT lost. Start {} on it. If `highwater cluster upgrade status` then shows a \
+             lower level, an older release can open it again",
+            level.0 - LEVEL_ABOVE_FORMAT,
+            level.first_release(),
+            env!("CARGO_PKG_VERSION")
+        ))
     }
 
-    /// Returns the level that a release needs to open the directory; at least 4.
+    /// Returns the level that a release needs to open the directory. It is below the oldest for formats 1 and 2.
     pub(crate) fn needed_level(&self) -> Level {
         let level = self.number().and_then(|number| i16::try_from(number).ok()?.checked_add(LEVEL_ABOVE_FORMAT));
-        Level(level.unwrap_or(i16::MAX)).max(Level::UNANNOUNCED_MAX)
+        Level(level.unwrap_or(i16::MAX))
     }
 
     /// Returns what the operator should do, if this release cannot read the format.

@@ -87,7 +87,6 @@ async fn supervise(parts: &mut StartedParts) -> Result<(), BrokerError> {
             return Err(BrokerError::QuorumFailed("it sends no more updates".to_string()));
         }
         parts.check_log_folders()?;
-        parts.start_journals()?;
         if let Some(ports) = &mut parts.client_ports {
             ports.follow_isolation().await?;
         }

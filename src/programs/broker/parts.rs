@@ -13,7 +13,6 @@ use highwater_log::disk::flusher_set::FlusherSet;
 use highwater_log::disk::folder_set::FolderSet;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::ControllerChannel;
-use highwater_platform::disk;
 use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::threads::runtime::SideRuntime;
 use highwater_replica::local_partitions::LocalPartitions;
@@ -58,7 +57,6 @@ pub(crate) struct StartedParts {
     pub replicas: LocalReplicas,
     pub local_partitions: Option<LocalPartitions>,
     pub log_folders: Option<FolderSet>,
-    pub are_journals_started: bool,
     pub flusher: Option<FlusherSet>,
     /// The task that follows the image.
     pub local_partitions_task: Option<JoinHandle<()>>,
@@ -102,25 +100,11 @@ impl StartedParts {
             cluster: None,
             local_partitions: None,
             log_folders: None,
-            are_journals_started: false,
             flusher: None,
             local_partitions_task: None,
             ports: Vec::new(),
             client_ports: None,
         })
-    }
-
-    /// Shuts out older releases, and then starts the journals. Does nothing while the data folder's disk is full,
-    /// because the node must serve meanwhile. Flushes then sync their segments, until a later call succeeds.
-    pub(crate) fn start_journals(&mut self) -> Result<(), BrokerError> {
-        let Some(folders) = self.log_folders.as_ref().filter(|_| !self.are_journals_started) else { return Ok(()) };
-        match self.folder.set_journal(true) {
-            Err(BrokerError::Folder { source, .. }) if disk::is_transient(&source) => return Ok(()),
-            stored => stored?,
-        }
-        folders.online().try_for_each(|folder| folder.start_journal())?;
-        self.are_journals_started = true;
-        Ok(())
     }
 
     /// Fails once every log folder is offline.

@@ -22,7 +22,7 @@ use highwater_cluster::node::ClusterMember;
 use highwater_cluster::recovery::recoverer::{Recoverer, RecovererParts};
 use highwater_cluster::session::{self, SessionParts};
 use highwater_cluster::states::ReplicaClient;
-use highwater_cluster::{clocks, formation, joining, refill, server, share_loads};
+use highwater_cluster::{clocks, formation, joining, old_nodes, refill, server, share_loads};
 use highwater_config::general::{BROKER_HEARTBEAT_INTERVAL, BROKER_SESSION_TIMEOUT, ISOLATED_CLOSE};
 use highwater_config::node::ListenerConfig;
 use highwater_config::storage::{FLUSH_THREADS, JOURNAL_FLUSH_BYTES};
@@ -41,6 +41,7 @@ use highwater_log::disk::folder_set::opening::FolderSetConfig;
 use highwater_metadata::command::BrokerRegistration;
 use highwater_metadata::intent::ControllerChannel;
 use highwater_metadata::leadership_proof::LeadershipProof;
+use highwater_metadata::quorum::error::StartError;
 use highwater_metadata::quorum::{Quorum, QuorumConfig};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_mirror::engine::Engine;
@@ -158,6 +159,7 @@ impl StartedParts {
             self.health.starting("recovering from a lost majority");
             match recoverer.run_frozen().await {}
         }
+        old_nodes::await_level(&node.quorum, &self.health).await.map_err(StartError::Refused)?;
         let dns_caches = dns_caches.consider(&node.quorum.image());
         if !self.config.is_broker {
             dns_caches.wait(&node.quorum, &self.health).await;
@@ -312,7 +314,8 @@ impl StartedParts {
         let format = FormatGuard::new(Arc::new(StoredFormat::new(self.folder.clone())));
         let (health, ending, clean_stop) = (self.health.clone(), self.ending.clone(), self.folder.was_clean());
         let started = self.control.run(async move {
-            let (quorum, raft) = Quorum::start(quorum_config).await?;
+            let check = old_nodes::check_before_start(&quorum_config, format.clone());
+            let (quorum, raft) = Quorum::start_after(quorum_config, check).await?;
             let initialized = quorum.is_initialized().await.map_err(|e| BrokerError::QuorumFailed(e.to_string()))?;
             if let (Some(cluster), false) = (remembered, initialized) {
                 return Err(BrokerError::MetadataLost { path, cluster });
@@ -403,7 +406,7 @@ impl StartedParts {
         self.replicas.set(local_partitions.clone());
         self.local_partitions = Some(local_partitions.clone());
         self.log_folders = Some(folders.clone());
-        self.start_journals()?;
+        folders.online().try_for_each(|folder| folder.start_journal())?;
         Ok((local_partitions, folders))
     }
 

@@ -4,17 +4,13 @@
 use super::client_ports::close_ports;
 use super::dns_caches;
 use super::error::BrokerError;
-use super::folder::DataFolder;
 use super::parts::StartedParts;
 use highwater_cluster::recovery::recoverer::Ending;
 use highwater_cluster::session;
-use highwater_config::node::NodeConfig;
 use highwater_ids::*;
 use highwater_log::disk::flusher_set::FlusherSet;
-use highwater_log::disk::folder::LogFolder;
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::{ControllerChannel, Intent};
-use highwater_metadata::levels::Level;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::threads;
 use highwater_replica::survey::LogUse;
@@ -109,7 +105,6 @@ impl StartedParts {
             let _ = self.control.run(async move { quorum.shutdown().await }).await;
         }
         self.control.stop().await;
-        admit_older_releases(&self.config, &self.folder);
         if closed && let Err(error) = self.folder.end_use() {
             logging::warn!(%error, "cannot mark this stop as clean; the next start will recover the logs");
         }
@@ -123,20 +118,6 @@ impl StartedParts {
             stop.send_replace(true);
         }
         self.control.stop().await;
-    }
-}
-
-/// Lowers the format of the data folder, unless a journal is left.
-fn admit_older_releases(config: &NodeConfig, folder: &DataFolder) {
-    if let Some(directory) = config.log_folders().iter().find(|path| LogFolder::has_journal(path)) {
-        if folder.needed_level() <= Level::UNANNOUNCED_MAX {
-            logging::warn!(
-                directory = %directory.display(),
-                "a journal is left, so older releases refuse this node's data; before a rollback, start and stop it again"
-            );
-        }
-    } else if let Err(error) = folder.set_journal(false) {
-        logging::warn!(%error, "older releases refuse this node's data; before a rollback, start and stop it again");
     }
 }
 

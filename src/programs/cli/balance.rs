@@ -2,7 +2,7 @@
 
 mod views;
 
-use super::cluster_access::{ClusterAccess, call_error_or_upgrade};
+use super::cluster_access::{ClusterAccess, call_error};
 use super::json;
 use super::output::{self, Format};
 use super::progress::{CountProgress, each_second};
@@ -13,7 +13,6 @@ use highwater_proto::admin::{
 };
 use serde_json::json;
 use std::io::IsTerminal;
-use tonic::Status;
 
 /// After this many failed calls in a row, `apply` stops watching.
 const FAILURES_MAX: u32 = 10;
@@ -82,17 +81,13 @@ pub async fn run(balance: Balance, access: &ClusterAccess, format: Format) -> an
     }
 }
 
-fn balance_error(status: Status) -> anyhow::Error {
-    call_error_or_upgrade(status, "the node runs a release without a balancer; upgrade all nodes first")
-}
-
 async fn describe(access: &ClusterAccess, plan: bool, limit: u32) -> anyhow::Result<DescribeBalanceResponse> {
     let described = access.balance().await?.describe(DescribeBalanceRequest { plan, limit }).await;
-    Ok(described.map_err(balance_error)?.into_inner())
+    Ok(described.map_err(call_error)?.into_inner())
 }
 
 async fn set_enabled(access: &ClusterAccess, enabled: bool, format: Format) -> anyhow::Result<()> {
-    access.balance().await?.set_enabled(SetBalancerEnabledRequest { enabled }).await.map_err(balance_error)?;
+    access.balance().await?.set_enabled(SetBalancerEnabledRequest { enabled }).await.map_err(call_error)?;
     match format {
         Format::Json => output::json(&json!({ "enabled": enabled })),
         Format::Table if enabled => output::line("the balancer is on; `highwater balance status` shows its moves"),
@@ -102,7 +97,7 @@ async fn set_enabled(access: &ClusterAccess, enabled: bool, format: Format) -> a
 
 async fn set_pinned(access: &ClusterAccess, topic: String, pinned: bool, format: Format) -> anyhow::Result<()> {
     let request = SetTopicPinnedRequest { topic: topic.clone(), pinned };
-    access.balance().await?.set_pinned(request).await.map_err(balance_error)?;
+    access.balance().await?.set_pinned(request).await.map_err(call_error)?;
     match format {
         Format::Json => output::json(&json!({ "topic": topic, "pinned": pinned })),
         Format::Table if pinned => output::line(format!("topic {topic} is pinned: the balancer does not move it")),
@@ -111,7 +106,7 @@ async fn set_pinned(access: &ClusterAccess, topic: String, pinned: bool, format:
 }
 
 async fn apply(access: &ClusterAccess, no_wait: bool, format: Format) -> anyhow::Result<()> {
-    let begun = access.balance().await?.apply(ApplyBalanceRequest {}).await.map_err(balance_error)?.into_inner();
+    let begun = access.balance().await?.apply(ApplyBalanceRequest {}).await.map_err(call_error)?.into_inner();
     match format {
         Format::Json => output::json_line(&json::of(&begun))?,
         Format::Table if begun.moves == 0 => output::line("nothing to move; `highwater balance plan` shows the loads")?,

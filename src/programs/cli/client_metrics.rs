@@ -2,7 +2,7 @@
 
 mod views;
 
-use super::cluster_access::{ClientMetricsClient, ClusterAccess, call_error_or_upgrade};
+use super::cluster_access::{ClientMetricsClient, ClusterAccess, call_error};
 use super::json;
 use super::output::{self, Format};
 use anyhow::{Context, bail};
@@ -12,7 +12,6 @@ use highwater_proto::admin::*;
 use highwater_text::quoting::quote;
 use highwater_text::times;
 use serde_json::json;
-use tonic::Status;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -84,7 +83,7 @@ pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> an
         Command::Subscribe { name, metrics, interval, matches } => {
             let interval_ms = Some(u32::try_from(interval).context("the interval must be from 100ms to 1h")?);
             let subscription = MetricsSubscription { name, metrics, interval_ms, matches };
-            service.set_subscription(subscription.clone()).await.map_err(error)?;
+            service.set_subscription(subscription.clone()).await.map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json::of(&subscription)),
                 Format::Table => output::line(format!(
@@ -94,14 +93,14 @@ pub async fn run(clients: Clients, access: &ClusterAccess, format: Format) -> an
             }
         }
         Command::Subscriptions => {
-            let listed = service.list_subscriptions(ListMetricsSubscriptionsRequest {}).await.map_err(error)?;
+            let listed = service.list_subscriptions(ListMetricsSubscriptionsRequest {}).await.map_err(call_error)?;
             views::print_subscriptions(&listed.into_inner().subscriptions, format)
         }
         Command::Unsubscribe { name } => {
             service
                 .delete_subscription(DeleteMetricsSubscriptionRequest { name: name.clone() })
                 .await
-                .map_err(error)?;
+                .map_err(call_error)?;
             match format {
                 Format::Json => output::json(&json!({ "deleted": name })),
                 Format::Table => output::line(format!("deleted subscription {}", quote(&name))),
@@ -114,7 +113,7 @@ async fn list(
     service: &mut ClientMetricsClient,
     request: ListClientInstancesRequest,
 ) -> anyhow::Result<ListClientInstancesResponse> {
-    let listed = service.list_instances(request).await.map_err(error)?.into_inner();
+    let listed = service.list_instances(request).await.map_err(call_error)?.into_inner();
     if !listed.silent_nodes.is_empty() {
         let nodes = output::list(&listed.silent_nodes);
         output::note(&format!("warning: node {nodes} did not respond, so clients may be missing"));
@@ -135,8 +134,4 @@ async fn find(service: &mut ClientMetricsClient, client: &str) -> anyhow::Result
     let instance_id = named.pop().with_context(unknown)?.instance_id;
     let request = ListClientInstancesRequest { instance_id, ..Default::default() };
     list(service, request).await?.instances.pop().with_context(unknown)
-}
-
-fn error(status: Status) -> anyhow::Error {
-    call_error_or_upgrade(status, "the node runs a release without client metrics; upgrade all nodes first")
 }

@@ -308,16 +308,17 @@ fn endpoint(address: &str) -> Result<Endpoint, String> {
 
 /// Turns the failure of a call into an error for a person.
 pub fn call_error(status: Status) -> anyhow::Error {
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        return anyhow::anyhow!(
+            "the node runs an earlier release, which lacks this command; upgrade the node, or use that release's program"
+        );
+    }
     anyhow::anyhow!("{}{}", escaped(&grpc_error::reason(&status)), admin_channel::advice(&status))
 }
 
 /// Like [`call_error`], but a node of a release without the method gives the error `advice`.
 pub(crate) fn call_error_or_upgrade(status: Status, advice: &'static str) -> anyhow::Error {
     if status.code() == Code::Unimplemented { anyhow::anyhow!(advice) } else { call_error(status) }
-}
-
-pub(crate) fn schema_error(status: Status) -> anyhow::Error {
-    call_error_or_upgrade(status, "this node's release has no schema registry; upgrade the cluster")
 }
 
 /// Declares for each service the type of its client, and the method of [`ClusterAccess`] that connects one.

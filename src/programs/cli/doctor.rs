@@ -94,7 +94,7 @@ pub async fn run(doctor: Doctor, access: &ClusterAccess, format: Format) -> anyh
 /// Asks the first node that can examine the cluster. If none can, that is the finding.
 async fn examine(access: &ClusterAccess) -> anyhow::Result<(Option<AdminChannel>, FindProblemsResponse)> {
     let mut failures = Vec::new();
-    // This prefers a node that is ready. The others are asked if that one is starting, or runs an older release.
+    // This prefers a node that is ready. The others are asked if that one is starting.
     let preferred = access.admin().await.ok();
     let attempts = preferred.is_some().then_some(None).into_iter().chain(access.admin.iter().map(Some));
     for address in attempts {
@@ -108,7 +108,6 @@ async fn examine(access: &ClusterAccess) -> anyhow::Result<(Option<AdminChannel>
                 Ok(report) => return Ok((Some(channel), report.into_inner())),
                 Err(status) => match status.code() {
                     Code::Unauthenticated | Code::PermissionDenied => return Err(call_error(status)),
-                    Code::Unimplemented => "it runs a release before 0.3".into(),
                     _ => grpc_error::reason(&status),
                 },
             },

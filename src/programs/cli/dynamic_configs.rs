@@ -90,7 +90,7 @@ pub(crate) async fn run<T: Args + Into<Target>>(
     target.check_names(&unset)?;
     let names: Vec<String> = set.iter().map(|(name, _)| name).chain(&unset).cloned().collect();
     if matches!(target, Target::Group(_)) {
-        // A node before release 0.4 ignores the group, and would take a broker config for a default of all brokers.
+        // A node that knows no configs of groups would take a broker config for a default of all brokers.
         target.check_names(&names)?;
     }
     let values = by_name(set)?;

@@ -110,7 +110,7 @@ impl EventLines {
 
     pub(crate) fn line(&mut self, index: u64, event: &Event, now_ms: i64) -> String {
         let words = escaped(&words(event)).into_owned();
-        // Nodes of an earlier release report no times. A new event happens now; the time of an old one is not known.
+        // A node may not know the time. A new event happens now; the time of an old one is not known.
         let Some(at_ms) = event.at_ms.or((!self.is_past).then_some(now_ms)) else {
             return format!("--:--:-- {index:>6} {words}");
         };

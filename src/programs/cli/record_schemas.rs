@@ -1,7 +1,7 @@
 //! Turns records into JSON for `consume --decode`, and JSON into records for `produce --subject`. The schemas come from
 //! the admin port.
 
-use super::cluster_access::{ClusterAccess, SchemasClient, schema_error};
+use super::cluster_access::{ClusterAccess, SchemasClient, call_error};
 use super::output;
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
@@ -104,12 +104,9 @@ impl Decoder {
                 Err(status) if status.code() == Code::NotFound => break None,
                 Err(status)
                     if attempt == ATTEMPTS
-                        || matches!(
-                            status.code(),
-                            Code::Unauthenticated | Code::PermissionDenied | Code::Unimplemented
-                        ) =>
+                        || matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) =>
                 {
-                    return Err(schema_error(status).context(format!("cannot look up schema {id}")));
+                    return Err(call_error(status).context(format!("cannot look up schema {id}")));
                 }
                 Err(_) => attempt += 1,
             }
@@ -148,7 +145,7 @@ impl Encoder {
         message: Option<String>,
     ) -> anyhow::Result<Encoder> {
         let request = FindSchemaRequest { subject: subject.into(), ..FindSchemaRequest::default() };
-        let found = connect(access).await?.find(request).await.map_err(schema_error)?.into_inner();
+        let found = connect(access).await?.find(request).await.map_err(call_error)?.into_inner();
         ensure!(
             !found.changes_records,
             "the schema of '{subject}' has rules that change records, such as encryption; only a serializer runs those"

@@ -14,6 +14,7 @@
 //! | `disk/` | the parts that many logs share: log directories, their journals and their flushers |
 //! | `segment/` | one segment: its file, its tail in memory and its indexes; knows nothing of the log that owns it |
 //! | `inspect/` | reads the files of a log from outside, for `highwater log` |
+//! | `old_formats` | the traces of old releases |
 //! | `config`, `error`, `damage` | the configs and errors of a log, and the note of a damaged range |
 
 #![cfg_attr(
@@ -21,6 +22,7 @@
     allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests stand outside the platform seam")
 )]
 
+mod old_formats;
 mod segment;
 
 pub mod config;

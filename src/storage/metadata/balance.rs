@@ -17,12 +17,6 @@ pub enum BalanceRequest {
     SetEnabled(bool),
 }
 
-impl BalanceRequest {
-    pub(crate) fn moves_replicas(self) -> bool {
-        matches!(self, BalanceRequest::Apply | BalanceRequest::SetEnabled(true))
-    }
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BalanceReport {
     pub enabled: bool,

@@ -95,17 +95,16 @@ pub enum Command {
         reports: Vec<DamageReport>,
     },
     /// Reports replicas that were lost with a log folder. Unlike a damaged replica, even the last one leaves the ISR.
-    /// Known since 0.2.0.
     ReportLoss {
         broker: BrokerId,
         epoch: BrokerEpoch,
         reports: Vec<DamageReport>,
     },
-    /// Changes users, delegation tokens, ACLs and quotas. Answers one result for each change. Known since 0.2.0.
+    /// Changes users, delegation tokens, ACLs and quotas. Answers one result for each change.
     ChangeAccess {
         changes: Vec<AccessChange>,
     },
-    /// Answers one result for each change. Known since 0.4.0, like the next two.
+    /// Answers one result for each change.
     ChangeMirrors {
         changes: Vec<MirrorChange>,
     },
@@ -118,12 +117,11 @@ pub enum Command {
         topics: Vec<NewPartitions>,
     },
     /// Commits manifests and log starts of tiered partitions that `broker` leads. Answers one result for each change.
-    /// Known since 0.4.0.
     CommitTier {
         broker: BrokerId,
         changes: Vec<TierChange>,
     },
-    /// Changes the ownership of the bucket, or restores partitions from it. Known since 0.4.0.
+    /// Changes the ownership of the bucket, or restores partitions from it.
     ChangeBucket(BucketChange),
     /// An encoded [`stored::Change`].
     Change(Vec<u8>),

@@ -76,11 +76,8 @@ pub fn change(
         }
         // A program that sets all described values again must work before an upgrade is finalized too.
         let is_unchanged = current == value && (!is_for_other_brokers || value == definition.default);
-        let bounded = check_bound_of_level(image, file, definition.name, &value);
-        if is_unchanged && (bounded.is_err() || is_above_level(image, definition.name, &value)) {
+        if is_unchanged && is_above_level(image, definition.name) {
             left_out.push(definition.name);
-        } else {
-            bounded.map_err(IntentError::InvalidConfig)?;
         }
         insert_once(&mut set, definition.name, Some(value))?;
     }
@@ -94,18 +91,12 @@ pub fn drop_defaults_above_level(image: &Image, configs: &mut BTreeMap<String, S
     configs.retain(|name, value| {
         let Some(definition) = definition::find_known(topic::definitions(), name) else { return true };
         let is_default = definition.normalise(value).is_ok_and(|value| value == definition.default);
-        !(is_default && is_above_level(image, name, value))
+        !(is_default && is_above_level(image, name))
     });
 }
 
-/// Refuses a value beyond the bound that the oldest release of the cluster's level applies.
-pub fn check_bound_of_level(image: &Image, file: &BrokerConfigs, name: &str, value: &str) -> Result<(), String> {
-    let Some(feature) = needed_features::of_wider_bound(name, value, file) else { return Ok(()) };
-    image.require(feature).map_err(|refusal| format!("{name} cannot be {value} yet: {refusal}"))
-}
-
-fn is_above_level(image: &Image, name: &str, value: &str) -> bool {
-    needed_features::of_config(name, value).is_some_and(|feature| !image.allows(feature))
+fn is_above_level(image: &Image, name: &str) -> bool {
+    needed_features::of_config(name).is_some_and(|feature| !image.allows(feature))
 }
 
 /// Lists the configs that a resource may have.

@@ -65,6 +65,13 @@ pub(crate) fn encode_into<T: Serialize + ?Sized>(value: &T, into: &mut dyn Write
     })
 }
 
+/// Decodes a value of exactly `bytes`.
+pub(crate) fn read_exactly<T: DeserializeOwned>(from: &mut dyn Read, bytes: u64) -> Result<T, CodecError> {
+    let mut content = from.take(bytes);
+    let value = decode_from(&mut content, bytes)?;
+    if content.limit() == 0 { Ok(value) } else { Err(CodecError::Malformed("bytes are left over".into())) }
+}
+
 /// Decodes the value with which `from` begins. It reads, and reserves memory for, at most `bound` bytes.
 pub(crate) fn decode_from<T: DeserializeOwned>(from: &mut dyn Read, bound: u64) -> Result<T, CodecError> {
     let mut version = [0];

@@ -7,7 +7,6 @@
 //! A write that is larger than a command is split into several changes. All but the last have a header that is not
 //! whole. A write whose last part is missing is *torn*; no member has been told of it.
 
-use super::levels::Feature;
 use super::streams_group::StreamsMember;
 use bytes::Bytes;
 use highwater_ids::*;
@@ -89,7 +88,7 @@ pub enum GroupHeader {
     },
 }
 
-/// A type of group that all nodes must know before the first such group is stored.
+/// A type of group that is a feature in Kafka's sense.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupFeature {
     Share,
@@ -110,13 +109,6 @@ impl GroupFeature {
         match self {
             GroupFeature::Share => 2,
             GroupFeature::Streams => 1,
-        }
-    }
-
-    pub fn feature(self) -> Feature {
-        match self {
-            GroupFeature::Share => Feature::ShareGroups,
-            GroupFeature::Streams => Feature::StreamsGroups,
         }
     }
 }

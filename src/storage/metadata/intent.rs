@@ -105,19 +105,17 @@ pub enum Intent {
         reports: Vec<DamageReport>,
     },
     /// Reports replicas that were lost with a log folder. Unlike a damaged replica, even the last one leaves the ISR.
-    /// Known since 0.2.0.
     ReportLoss {
         broker: BrokerId,
         epoch: BrokerEpoch,
         reports: Vec<DamageReport>,
     },
-    /// Changes users, delegation tokens, ACLs and quotas. Answers one result for each change. Known since 0.2.0.
+    /// Changes users, delegation tokens, ACLs and quotas. Answers one result for each change.
     ChangeAccess(Vec<AccessChange>),
     /// Commits a Raft entry that changes nothing. Everything that was committed before has a lower index.
     Barrier,
-    /// Known since 0.3.0.
     Balance(BalanceRequest),
-    /// Answers one result for each change. Known since 0.4.0, like the next two.
+    /// Answers one result for each change.
     ChangeMirrors(Vec<MirrorChange>),
     CreateMirrorTopics {
         link: String,
@@ -127,28 +125,27 @@ pub enum Intent {
         topics: Vec<PartitionsIntent>,
     },
     /// Commits manifests and log starts of tiered partitions that `broker` leads. Answers one result for each change.
-    /// Known since 0.4.0.
     CommitTier {
         broker: BrokerId,
         changes: Vec<TierChange>,
     },
-    /// Answers one result. Known since 0.4.0.
+    /// Answers one result.
     ChangeBucket(BucketChange),
-    /// Marks the first use of a type of group, by which release 0.4 keeps older brokers out. Known since 0.4.0.
+    /// Marks the first use of a type of group. Coordinators of release 0.5 wait for that mark.
     EnableGroups(GroupFeature),
-    /// Answers with a barrier. Known since 0.5.0.
+    /// Answers with a barrier.
     Upgrade(UpgradeRequest),
-    /// An encoded `SchemasChange`. Answers one result. Known since 0.5.0.
+    /// An encoded `SchemasChange`. Answers one result.
     ChangeSchemas(Vec<u8>),
-    /// An encoded `HistoryChange`. The sender finds the outcome in the image. Known since 0.6.0.
+    /// An encoded `HistoryChange`. The sender finds the outcome in the image.
     ChangeHistory(Vec<u8>),
-    /// Answers one result. Known since 0.6.0.
+    /// Answers one result.
     ReportDisks(DisksReport),
-    /// An encoded `LeadersChange`. The sender finds the outcome in the image. Known since 0.6.0.
+    /// An encoded `LeadersChange`. The sender finds the outcome in the image.
     ChangeByLeaders(Vec<u8>),
-    /// Ends these parts of the hold on deletions. Known since 0.6.0, at every level.
+    /// Ends these parts of the hold on deletions.
     EndHold(Vec<HoldPart>),
-    /// An encoded `SetChange`. Answers one result. Known since 0.6.0.
+    /// An encoded `SetChange`. Answers one result.
     ChangeSet(Vec<u8>),
 }
 

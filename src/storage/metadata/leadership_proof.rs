@@ -5,7 +5,7 @@
 //! this proof. A success needs none, because it waits for a write, and a deposed leader gets no write replicated.
 
 use super::image::Image;
-use super::intent::{ControllerChannel, Intent, IntentAnswer, SubmitError};
+use super::intent::{ControllerChannel, Intent, IntentAnswer};
 use super::quorum::Quorum;
 use highwater_ids::{BrokerId, LeaderEpoch, TopicPartition};
 use highwater_platform::clock;
@@ -75,8 +75,6 @@ impl LeadershipProof {
     async fn pass_barrier(&self) -> bool {
         match self.controller.submit(Intent::Barrier, PROOF_WAIT).await {
             Ok(IntentAnswer::Barrier(index)) => self.quorum.await_applied(index, PROOF_WAIT).await,
-            // A controller of release 0.2 knows no barrier. Until it is upgraded, this node's image has to do.
-            Err(SubmitError::Refused(_)) => true,
             Ok(_) | Err(_) => false,
         }
     }

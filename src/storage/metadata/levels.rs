@@ -8,7 +8,8 @@
 //! `cluster upgrade finalize` ─→ controller/upgrade ─→ each node raises its directory's format ─→ FinalizeFeature
 //! ```
 //!
-//! Invariants: nothing above the level is stored or sent, and the level never falls.
+//! Invariants: nothing above the level is stored or sent, and the level never falls. Only neighbouring releases run
+//! together, so the features of [`Level::OLDEST`] and below have no line here.
 
 use highwater_platform::simulated;
 use highwater_proto::cluster::LevelRange;
@@ -21,14 +22,7 @@ pub const LEVEL_FEATURE: &str = "highwater.level";
 pub const FINALIZE_COMMAND: &str = "highwater cluster upgrade finalize";
 
 /// The first release of each level. A level is closed once that release has shipped.
-const RELEASES: [(Level, (u64, u64)); 6] = [
-    (Level(1), (0, 1)),
-    (Level(2), (0, 2)),
-    (Level(3), (0, 3)),
-    (Level(4), (0, 4)),
-    (Level(5), (0, 5)),
-    (Level(6), (0, 6)),
-];
+const RELEASES: [(Level, (u64, u64)); 2] = [(Level(5), (0, 5)), (Level(6), (0, 6))];
 
 /// Declares the features, each with its level and its name for people.
 macro_rules! features {
@@ -58,42 +52,6 @@ macro_rules! features {
 }
 
 features! {
-    2 Transactions "transactions";
-    2 Access "users, ACLs and quotas";
-    /// Followers of release 0.1 cannot copy a log with gaps.
-    2 Compaction "compaction";
-    2 LossReports "reports of failed disks";
-
-    3 Balancer "the balancer";
-    3 Traffic "figures of traffic";
-
-    4 Links "mirror links";
-    4 Tiering "tiered storage";
-    4 ShareGroups "share groups";
-    4 StreamsGroups "streams groups";
-    4 ClientMetrics "client metrics";
-
-    /// Snapshots are lists of sections, and new commands are protobuf messages.
-    5 Sections "the new format of metadata";
-    5 HealthFacts "health reports between nodes";
-    5 TopicRestore "the restore of a single topic";
-    5 ReadOnlyRestore "read-only restores";
-    /// Release 0.4 would drop the downloaded records again, after the bucket has given them up.
-    5 TierDownload "tier disable and highwater.tier.download";
-    5 StaticStreamsMembers "static members of streams groups";
-    5 ConsumerAssignmentInterval "the group config consumer.assignment.interval.ms";
-    /// Release 0.4 would ignore the whole list.
-    5 HostOverrides "host names in max.connections.per.ip.overrides";
-    /// Release 0.4 would skip the journal's entries for a segment whose file a power cut has taken.
-    5 JournaledFirstRecords "a new log's first records in the journal";
-    /// Release 0.4 keeps only three fetch sessions of a follower.
-    5 FetchLanes "several fetchers for each leader";
-    /// Release 0.4 gives a new partition an empty ELR, so its image would differ.
-    5 EligibleFromCreation "eligible replicas of new partitions";
-    5 Schemas "the schema registry";
-    /// Share states are stored in parts, and dead letters are written exactly once.
-    5 Jobs "back-off, delays, order by key, long locks and reviving dead records";
-
     /// Release 0.5 would cut a log and keep its recovery point, which then describes other records.
     6 RecoveryPoints "recovery points in active segments";
     /// Release 0.5 would drop these fields, and take a range of used letters for all letters up to its end.
@@ -133,26 +91,14 @@ features! {
     6 SignOn "groups in ACLs, roles in ACLs, and logins on the admin port";
 }
 
-impl Feature {
-    /// Whether users get the feature only with its level. The others are calls that any two upgraded nodes can make, or
-    /// are of no concern to users.
-    pub fn waits_for_level(self) -> bool {
-        use Feature::{EligibleFromCreation, FetchLanes, HealthFacts, JournaledFirstRecords, Sections, Traffic};
-        !matches!(self, Traffic | HealthFacts | Sections | JournaledFirstRecords | FetchLanes | EligibleFromCreation)
-            && !matches!(self, Feature::ManyFetchLanes | Feature::MemberFields)
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Level(pub i16);
 
 impl Level {
-    /// The oldest level at which this release runs.
-    pub const OLDEST: Level = Level(1);
-    /// The newest level of the releases that know no levels. They do not announce one, and ignore the stored one.
-    pub const UNANNOUNCED_MAX: Level = Level(4);
-    /// The lowest level of a recovered cluster, because no older release knows a recovered history.
-    pub const RECOVERED_MIN: Level = Level(5);
+    /// The oldest level at which this release runs. Its first controller raises a lower one.
+    pub const OLDEST: Level = RELEASES[0].0;
+    /// Stands for the levels of all releases that cannot run beside this one.
+    pub const TOO_OLD: Level = Level(Level::OLDEST.0 - 1);
 
     /// Returns the newest level of this release. A simulated node may play an older one.
     pub fn newest() -> Level {
@@ -160,14 +106,14 @@ impl Level {
         Level(i16::try_from(simulated::limit("newest level", usual.unsigned_abs().into())).unwrap_or(usual))
     }
 
-    /// Returns the newest level of a release such as "0.4.1". Text that names no release counts as the oldest.
+    /// Returns the newest level of a release such as "0.5.1". Text that names no release is too old.
     pub fn of_release(version: &str) -> Level {
         let mut numbers = version.split('.').map(|number| number.parse::<u64>().ok());
         let release = numbers.next().flatten().zip(numbers.next().flatten());
-        RELEASES.iter().rev().find(|(_, first)| release >= Some(*first)).map_or(Level::OLDEST, |(level, _)| *level)
+        RELEASES.iter().rev().find(|(_, first)| release >= Some(*first)).map_or(Level::TOO_OLD, |(level, _)| *level)
     }
 
-    /// Returns the first release that can run at this level, such as "0.4".
+    /// Returns the first release that can run at this level, such as "0.5".
     pub fn first_release(self) -> String {
         match RELEASES.iter().find(|(level, _)| *level == self) {
             Some((_, (major, minor))) => format!("{major}.{minor}"),
@@ -178,6 +124,11 @@ impl Level {
     /// Reads a level from a message. One that is out of range is above every real one.
     pub fn of_field(level: i32) -> Level {
         Level(i16::try_from(level).unwrap_or(i16::MAX))
+    }
+
+    /// Returns the newest level of a node that has announced `range`.
+    pub fn of_range(range: Option<LevelRange>) -> Level {
+        range.map_or(Level::TOO_OLD, |range| Level::of_field(range.newest))
     }
 
     pub fn has(self, feature: Feature) -> bool {
@@ -206,6 +157,17 @@ pub fn own_version() -> String {
     if Level::of_release(version) == level { version.to_string() } else { format!("{}.0", level.first_release()) }
 }
 
+/// Returns the message for a node that runs an earlier release, in a cluster that is below [`Level::OLDEST`].
+pub fn skipped_release(node: i32, version: &str) -> String {
+    let (oldest, release) = (Level::OLDEST.first_release(), Level::newest().first_release());
+    let runs = if version.is_empty() { format!("a release before {oldest}") } else { format!("release {version}") };
+    format!(
+        "node {node} runs {runs}, and the cluster is below feature level {}. Upgrade all nodes to {oldest} and run \
+         `{FINALIZE_COMMAND}` first, or stop all nodes and start them all with {release}",
+        Level::OLDEST
+    )
+}
+
 /// The refusal of a feature that the cluster's level lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -232,8 +194,7 @@ mod tests {
 
     #[test]
     fn a_release_has_the_level_of_its_first_two_numbers() {
-        let levels =
-            [("0.1.9", 1), ("0.2.1-rc.1", 2), ("0.4.0", 4), ("0.5.0", 5), ("1.0.0", 6), ("", 1), ("latest", 1)];
+        let levels = [("0.1.9", 4), ("0.5.0", 5), ("0.6.1-rc.1", 6), ("1.0.0", 6), ("", 4), ("latest", 4)];
         for (version, level) in levels {
             assert_eq!(Level::of_release(version), Level(level), "{version}");
         }
@@ -247,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_feature_and_the_command() {
-        let refusal = Level(3).require(Feature::ShareGroups).unwrap_err().to_string();
-        assert!(refusal.contains("share groups") && refusal.contains(FINALIZE_COMMAND), "{refusal}");
+        let refusal = Level(5).require(Feature::Protection).unwrap_err().to_string();
+        assert!(refusal.contains("protected topics") && refusal.contains(FINALIZE_COMMAND), "{refusal}");
     }
 }

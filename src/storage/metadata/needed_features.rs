@@ -4,25 +4,17 @@
 use super::access::acl::ResourceType;
 use super::access::change::AccessChange;
 use super::bucket_change::BucketChange;
-use super::command::{Command, ConfigChange, ConfigResource};
-use super::group_change::{GroupChange, GroupHeader};
-use super::image::bucket::READ_ONLY_BUCKET;
+use super::command::{Command, ConfigChange};
+use super::group_change::GroupChange;
 use super::intent::Intent;
 use super::levels::Feature;
 use super::mirror_change::{LeaderReport, MirrorChange};
 use super::schemas::upload;
-use highwater_config::broker::BrokerConfigs;
-use highwater_config::{
-    assignment_interval, definition, dynamic, limits, schedule, schemas, share, storage, topic, topic_tiering,
-};
+use highwater_config::{definition, dynamic, storage, topic};
 use highwater_proto::metadata::change::Kind;
 use highwater_proto::metadata::{Change, SchemasChange};
 use prost::Message;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-
-/// The default of `group.share.max.record.lock.duration.ms` before release 0.5.
-const OLD_LOCK_MS_MAX: i64 = 60_000;
 
 impl Command {
     /// Returns the newest feature that the command uses.
@@ -42,21 +34,21 @@ impl Command {
             | Command::FormCluster { .. }
             | Command::AlterReassignments { .. }
             | Command::SetDraining { .. }
+            | Command::GrowMirrorTopics { .. }
+            | Command::CommitTier { .. }
+            | Command::ReportLoss { .. }
             | Command::ReportDamage { .. } => None,
             Command::CreateTopics { topics } => newest(topics.iter().map(|topic| of_configs(&topic.configs))),
             Command::SetConfigs { changes } => newest(changes.iter().map(of_config_change)),
-            Command::ChangeGroups { changes } => newest(changes.iter().map(of_group_change)),
-            Command::ReportLoss { .. } => Some(Feature::LossReports),
+            Command::ChangeGroups { changes } => of_group_changes(changes),
             Command::ChangeAccess { changes } => of_access_changes(changes),
             Command::ChangeMirrors { changes } => of_mirror_changes(changes),
             Command::CreateMirrorTopics { topics, .. } => {
-                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)).chain([Some(Feature::Links)]))
+                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)))
             }
-            Command::GrowMirrorTopics { .. } => Some(Feature::Links),
-            Command::CommitTier { .. } => Some(Feature::Tiering),
             Command::ChangeBucket(change) => of_bucket_change(change),
             Command::Change(encoded) => match Change::decode(&encoded[..]).ok().and_then(|change| change.kind) {
-                Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => Some(Feature::Sections),
+                Some(Kind::Notes(_) | Kind::EndWaitForVoter(_)) | None => None,
                 Some(Kind::AwaitVoters(_)) => Some(Feature::ListedVoters),
                 Some(Kind::Disks(_)) => Some(Feature::TierNotes),
                 Some(Kind::Schemas(change)) => of_schemas_change(&change),
@@ -88,23 +80,23 @@ impl Intent {
             | Intent::DescribeQuorum
             | Intent::ChangeVoters(_)
             | Intent::ReportDamage { .. }
+            | Intent::ReportLoss { .. }
+            | Intent::EnableGroups(_)
+            | Intent::Balance(_)
+            | Intent::GrowMirrorTopics { .. }
+            | Intent::CommitTier { .. }
             | Intent::Barrier
             | Intent::Upgrade(_) => None,
             Intent::CreateTopics { topics, .. } => newest(topics.iter().map(|topic| of_configs(&topic.configs))),
             Intent::SetConfigs { changes, .. } => newest(changes.iter().map(of_config_change)),
-            Intent::ChangeGroups(changes) => newest(changes.iter().map(of_group_change)),
-            Intent::ReportLoss { .. } => Some(Feature::LossReports),
+            Intent::ChangeGroups(changes) => of_group_changes(changes),
             Intent::ChangeAccess(changes) => of_access_changes(changes),
-            Intent::Balance(request) => request.moves_replicas().then_some(Feature::Balancer),
             Intent::ChangeMirrors(changes) => of_mirror_changes(changes),
             Intent::CreateMirrorTopics { topics, .. } => {
-                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)).chain([Some(Feature::Links)]))
+                newest(topics.iter().map(|(topic, _)| of_configs(&topic.configs)))
             }
-            Intent::GrowMirrorTopics { .. } => Some(Feature::Links),
-            Intent::CommitTier { .. } => Some(Feature::Tiering),
             Intent::ReportDisks(_) => Some(Feature::TierNotes),
             Intent::ChangeBucket(change) => of_bucket_change(change),
-            Intent::EnableGroups(groups) => Some(groups.feature()),
             Intent::ChangeSchemas(encoded) => {
                 of_schemas_change(&SchemasChange::decode(&encoded[..]).unwrap_or_default())
             }
@@ -116,53 +108,28 @@ impl Intent {
     }
 }
 
-/// Returns the feature that the stored value of a config uses.
-pub fn of_config(name: &str, value: &str) -> Option<Feature> {
-    let is_on = value.trim().eq_ignore_ascii_case("true");
-    let names_a_host = |entry: &str| {
-        let host = entry.rsplit_once(':').map(|(host, _)| host.trim().trim_matches(['[', ']']));
-        host.is_some_and(|host| host.parse::<IpAddr>().is_err())
-    };
+/// Returns the feature that storing a config uses.
+pub fn of_config(name: &str) -> Option<Feature> {
     match name {
-        _ if name == topic_tiering::ENABLE.name() && is_on => Some(Feature::Tiering),
         _ if name == topic::PROTECTED.name() => Some(Feature::Protection),
-        _ if name == topic_tiering::DOWNLOAD.name() => Some(Feature::TierDownload),
-        _ if name == assignment_interval::CONSUMER.name() => Some(Feature::ConsumerAssignmentInterval),
         _ if name == storage::SLOW_FOLLOWER_ENABLE.name() || name == storage::SLOW_FOLLOWER_DELAY_MIN.name() => {
             Some(Feature::SlowFollowerConfigs)
         }
-        _ if name == limits::PER_IP_OVERRIDES.name() && value.split(',').any(names_a_host) => {
-            Some(Feature::HostOverrides)
-        }
         _ if dynamic::change_of(name) == definition::Change::ByAdministrator => Some(Feature::SignOn),
-        _ if schemas::is_topic_config(name) || name == schemas::BYTES_MAX.name() => Some(Feature::Schemas),
-        _ if schedule::is_topic_config(name) || share::is_job_config(name) => Some(Feature::Jobs),
         _ => None,
     }
 }
 
-/// Returns the feature of a value that an older release would cut to its own default bound. A bound that the node's
-/// `file` sets holds in every release.
-pub(crate) fn of_wider_bound(name: &str, value: &str, file: &BrokerConfigs) -> Option<Feature> {
-    let is_long_lock = name == share::LOCK_DURATION.name() && value.parse().is_ok_and(|ms: i64| ms > OLD_LOCK_MS_MAX);
-    (is_long_lock && file.explicit(share::MAX_LOCK_DURATION).is_none()).then_some(Feature::Jobs)
-}
-
 fn of_schemas_change(change: &SchemasChange) -> Option<Feature> {
-    Some(if change.edits.iter().any(upload::is_large) { Feature::LargeSchemas } else { Feature::Schemas })
+    change.edits.iter().any(upload::is_large).then_some(Feature::LargeSchemas)
 }
 
 fn of_access_changes(changes: &[AccessChange]) -> Option<Feature> {
-    let of_change = |change: &AccessChange| match change {
-        AccessChange::AddAcl(acl) | AccessChange::RemoveAcl(acl) => match acl.pattern.resource_type {
-            ResourceType::Subject => Some(Feature::Schemas),
-            ResourceType::Role => Some(Feature::SignOn),
-            _ => None,
-        },
-        AccessChange::SignOut { .. } => Some(Feature::SignOn),
-        _ => None,
+    let needs_sign_on = |change: &AccessChange| match change {
+        AccessChange::AddAcl(acl) | AccessChange::RemoveAcl(acl) => acl.pattern.resource_type == ResourceType::Role,
+        _ => matches!(change, AccessChange::SignOut { .. }),
     };
-    newest(changes.iter().map(of_change)).or(Some(Feature::Access))
+    changes.iter().any(needs_sign_on).then_some(Feature::SignOn)
 }
 
 fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
@@ -170,50 +137,32 @@ fn of_mirror_changes(changes: &[MirrorChange]) -> Option<Feature> {
         MirrorChange::Report { report, .. } => matches!(report, LeaderReport::PassedFork(_)),
         _ => matches!(change, MirrorChange::Rejoin { .. } | MirrorChange::NoteSourceId { .. }),
     };
-    if changes.iter().any(follows_source) {
-        return Some(Feature::MirrorRejoin);
-    }
-    let copies_schemas = |change: &MirrorChange| match change {
-        MirrorChange::CreateLink { settings, .. } | MirrorChange::AlterLink { settings, .. } => {
-            settings.schemas().is_some()
-        }
-        _ => false,
-    };
-    Some(if changes.iter().any(copies_schemas) { Feature::Schemas } else { Feature::Links })
+    changes.iter().any(follows_source).then_some(Feature::MirrorRejoin)
 }
 
 pub fn of_configs(configs: &BTreeMap<String, String>) -> Option<Feature> {
-    newest(configs.iter().map(|(name, value)| of_config(name, value)))
+    newest(configs.keys().map(|name| of_config(name)))
 }
 
 pub fn of_config_change(change: &ConfigChange) -> Option<Feature> {
-    match change.resource {
-        ConfigResource::ClientMetrics(_) => Some(Feature::ClientMetrics),
-        _ => newest(change.set.iter().map(|(name, value)| of_config(name, value.as_ref()?))),
-    }
+    newest(change.set.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| of_config(name)))
 }
 
-fn of_group_change(change: &GroupChange) -> Option<Feature> {
-    if change.write.as_ref()?.put.iter().any(|(_, member)| member.has_new_fields()) {
-        return Some(Feature::MemberFields);
-    }
-    match change.write.as_ref()?.header {
-        GroupHeader::Classic { .. } | GroupHeader::Consumer { .. } => None,
-        GroupHeader::Share { .. } => Some(Feature::ShareGroups),
-        GroupHeader::Streams { .. } => Some(Feature::StreamsGroups),
-    }
+fn of_group_changes(changes: &[GroupChange]) -> Option<Feature> {
+    let mut members = changes.iter().flat_map(|change| &change.write).flat_map(|write| &write.put);
+    members.any(|(_, member)| member.has_new_fields()).then_some(Feature::MemberFields)
 }
 
 fn of_bucket_change(change: &BucketChange) -> Option<Feature> {
     match change {
-        BucketChange::BeginRestore { bucket_id: READ_ONLY_BUCKET, .. } => Some(Feature::ReadOnlyRestore),
-        BucketChange::RestorePartitions(restored) => newest([Some(Feature::Tiering), of_configs(&restored.configs)]),
-        BucketChange::RestoreTopic(restored) => newest([Some(Feature::TopicRestore), of_configs(&restored.configs)]),
+        BucketChange::RestorePartitions(restored) | BucketChange::RestoreTopic(restored) => {
+            of_configs(&restored.configs)
+        }
         BucketChange::Claim { .. }
         | BucketChange::Yield { .. }
         | BucketChange::TakeOver { .. }
         | BucketChange::BeginRestore { .. }
-        | BucketChange::FinishRestore { .. } => Some(Feature::Tiering),
+        | BucketChange::FinishRestore { .. } => None,
     }
 }
 
@@ -224,16 +173,6 @@ fn newest(features: impl IntoIterator<Item = Option<Feature>>) -> Option<Feature
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_config_needs_a_level_only_for_values_that_older_releases_get_wrong() {
-        let overrides = |value| of_config("max.connections.per.ip.overrides", value);
-        assert_eq!(overrides("10.0.0.1:5, [::1]:0,::2:7"), None);
-        assert_eq!(overrides(""), None);
-        assert_eq!(overrides("10.0.0.1:5,batch.example:0"), Some(Feature::HostOverrides));
-        assert_eq!(of_config("remote.storage.enable", " TRUE"), Some(Feature::Tiering));
-        assert_eq!(of_config("remote.storage.enable", "false"), None);
-    }
 
     #[test]
     fn links_and_restores_need_the_levels_of_their_configs() {
@@ -256,14 +195,14 @@ mod tests {
     fn a_config_can_be_deleted_at_every_level() {
         let set = |value: Option<&str>| Intent::SetConfigs {
             changes: vec![ConfigChange {
-                resource: ConfigResource::Topic("t".into()),
-                set: [("remote.storage.enable", Some("true")), ("highwater.tier.download", value)]
+                resource: crate::command::ConfigResource::Topic("t".into()),
+                set: [("remote.storage.enable", Some("true")), ("highwater.protected", value)]
                     .map(|(name, value)| (name.to_string(), value.map(String::from)))
                     .into(),
             }],
             validate_only: false,
         };
-        assert_eq!(set(Some("true")).feature(), Some(Feature::TierDownload));
-        assert_eq!(set(None).feature(), Some(Feature::Tiering));
+        assert_eq!(set(Some("true")).feature(), Some(Feature::Protection));
+        assert_eq!(set(None).feature(), None);
     }
 }

@@ -47,6 +47,7 @@ use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{clock, threads};
 use highwater_proto::cluster::Order;
+use openraft::StorageHelper;
 use openraft::error::Fatal;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use parking_lot::Mutex;
@@ -75,6 +76,9 @@ pub struct QuorumConfig {
     /// Dials other nodes.
     pub connector: Connector,
 }
+
+/// Gets the members with their addresses. An error is a message for the operator.
+pub type MembersCheck = Box<dyn FnOnce(Vec<(RaftNodeId, String)>) -> BoxFuture<'static, Result<(), String>> + Send>;
 
 /// Cheap to clone. All clones use the same Raft core, which runs on the runtime that started it. Every method works on
 /// any runtime.
@@ -114,18 +118,27 @@ impl Quorum {
         Quorum::start_with_silence(config, SILENCE)
     }
 
+    /// As [`Quorum::start`]. Raft starts only if `check` passes for the members that the folder names.
+    pub fn start_after(
+        config: QuorumConfig,
+        check: MembersCheck,
+    ) -> BoxFuture<'static, Result<(Quorum, RaftService), StartError>> {
+        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), SILENCE, Some(check)))
+    }
+
     /// As [`Quorum::start`]. A voter campaigns once it has not heard a live leader for `silence`.
     pub fn start_with_silence(
         config: QuorumConfig,
         silence: Duration,
     ) -> BoxFuture<'static, Result<(Quorum, RaftService), StartError>> {
-        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), silence))
+        Box::pin(Quorum::start_with(config, Box::new(File::sync_data), silence, None))
     }
 
     async fn start_with(
         config: QuorumConfig,
         sync: SyncFile,
         silence: Duration,
+        check: Option<MembersCheck>,
     ) -> Result<(Quorum, RaftService), StartError> {
         let (dir, free_space) = (config.dir.clone(), config.free_space);
         let publisher = Arc::new(Publisher::new());
@@ -155,6 +168,12 @@ impl Quorum {
         let recovery = cluster.get().or(named).and_then(|known| known.recovery);
         for known in config.cluster_id.map(|cluster| Lineage { cluster, recovery }).into_iter().chain(named) {
             cluster.adopt(known)?;
+        }
+        if let Some(check) = check {
+            let stored = StorageHelper::new(&mut log, &mut machine).get_membership().await;
+            let stored = stored.map_err(|e| StartError::Raft(e.to_string()))?;
+            let members = stored.effective().membership().nodes().map(|(id, node)| (*id, node.address.clone()));
+            check(members.collect()).await.map_err(StartError::Refused)?;
         }
         continue_snapshots_term(&mut log, &mut machine).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let contacts = Arc::new(Contacts::default());

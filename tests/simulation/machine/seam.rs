@@ -4,11 +4,12 @@ use super::host::Host;
 use super::queue::{self, ProcessId};
 use super::{bucket, disk, socket, thread, trace};
 use futures::future::BoxFuture;
+use highwater_metadata::levels;
 use highwater_platform::disk::system::FileSystem;
 use highwater_platform::simulated::seam::{self, Listener, Simulator, Socket};
 use object_store::ObjectStore;
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::io;
@@ -47,8 +48,6 @@ thread_local! {
     static REACHED: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     /// The log lines of rare branches, each with its branch and its true time.
     static LINES: RefCell<Vec<(&'static str, Duration, Host, String)>> = const { RefCell::new(Vec::new()) };
-    /// The newest feature level of the older release.
-    pub static OLDER_LEVEL: Cell<u64> = const { Cell::new(4) };
     static OLDER: RefCell<BTreeSet<ProcessId>> = const { RefCell::new(BTreeSet::new()) };
 }
 
@@ -130,7 +129,9 @@ impl Simulator for Variation {
 
     fn limit(&self, name: &'static str) -> Option<u64> {
         if name == "newest level" {
-            return OLDER.with_borrow(|older| older.contains(&queue::running())).then_some(OLDER_LEVEL.get());
+            return OLDER
+                .with_borrow(|older| older.contains(&queue::running()))
+                .then_some(levels::Level::OLDEST.0 as u64);
         }
         self.limits.get(name).copied()
     }

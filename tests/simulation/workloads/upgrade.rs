@@ -4,11 +4,12 @@
 use crate::checks;
 use crate::clients::client::Client;
 use crate::cluster::node::{Node, TOO_OLD_SIGN};
+use crate::machine;
 use crate::machine::process::Death;
-use crate::machine::{self, seam};
 use crate::report::{self, fail};
 use crate::run::{Phase, Run, within};
 use highwater_client::messages::text;
+use highwater_metadata::levels::Level;
 use highwater_proto::admin::upgrade_client::UpgradeClient;
 use highwater_proto::admin::{DescribeUpgradeRequest, FinalizeUpgradeRequest};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const STEP_MAX: Duration = Duration::from_secs(60);
-const GROUP_RESOURCE: i8 = 32;
+const BROKER_RESOURCE: i8 = 4;
 
 pub(super) struct Operator {
     run: Rc<Run>,
@@ -108,9 +109,8 @@ impl Operator {
     /// Sets a config that needs the new level. Returns the refusal.
     async fn use_new_feature(&self) -> Result<(), String> {
         let config =
-            AlterableConfig::default().with_name(text("consumer.assignment.interval.ms")).with_value(Some(text("100")));
-        let resource =
-            AlterConfigsResource::default().with_resource_type(GROUP_RESOURCE).with_resource_name(text("upgraded"));
+            AlterableConfig::default().with_name(text("highwater.slow.follower.min.ms")).with_value(Some(text("26")));
+        let resource = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE);
         let request =
             IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
         let response = self.client.call_any(1, &request, CALL_TIMEOUT).await.map_err(|failure| failure.to_string())?;
@@ -123,7 +123,7 @@ impl Operator {
     }
 
     fn note_level(&self, level: i32) {
-        if level as u64 > seam::OLDER_LEVEL.get() {
+        if Level::of_field(level) > Level::OLDEST {
             self.note_finalized();
         }
     }

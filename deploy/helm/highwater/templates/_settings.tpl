@@ -2,7 +2,7 @@
 The StatefulSets as a list. The voters are the first pods of the last one.
 
 `helm upgrade --reuse-values` takes its defaults from the installed chart. So all templates must work without the
-values that chart 0.4.0 lacks; parentheses, as in `(.Values.controllers).dedicated`, allow that.
+values that an earlier chart lacks; parentheses, as in `(.Values.controllers).dedicated`, allow that.
 */}}
 {{- define "highwater.sets" -}}
 {{- $disks := .Values.persistence -}}

@@ -92,7 +92,7 @@ impl Balancer {
                     return Err(ControllerError::Refused(format!("no replica can be moved now: {obstacle}")));
                 }
                 if plan.moves > 0 {
-                    self.propose(notes::begin_apply(&self.quorum.image(), clock::wall_ms())).await?;
+                    self.propose(notes::begin_apply(clock::wall_ms())).await?;
                 }
                 Ok(self.report(Some(&plan), 0))
             }
@@ -100,7 +100,7 @@ impl Balancer {
                 let set = [(ENABLE.to_string(), Some(enabled.to_string()))].into();
                 let changes = vec![ConfigChange { resource: ConfigResource::BrokerDefault, set }];
                 if !enabled {
-                    self.propose(notes::end_apply(&self.quorum.image())).await?;
+                    self.propose(notes::end_apply()).await?;
                 }
                 self.propose(Command::SetConfigs { changes }).await?;
                 Ok(self.report(None, 0))

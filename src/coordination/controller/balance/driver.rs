@@ -100,7 +100,7 @@ impl<'a> Driver<'a> {
             return Ok("moving replicas".to_string());
         }
         if self.queue.initiative == Initiative::Operator {
-            self.propose(notes::end_apply(&image)).await?;
+            self.propose(notes::end_apply()).await?;
             self.queue.abandon();
             // The peaks must not undo a placement that an operator has just asked for.
             (self.history.peaks, self.last_plan) = (Default::default(), None);

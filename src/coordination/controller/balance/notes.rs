@@ -1,30 +1,26 @@
-//! The balancer's facts in the image: that the cluster was created with a balancer, held topics, and a running `Apply`.
+//! The balancer's facts in the image: held topics, and a running `Apply`.
 
 use crate::plan::PARTITIONS_PER_COMMAND_MAX;
 use highwater_ids::TopicId;
 use highwater_metadata::command::Command;
 use highwater_metadata::image::Image;
 use highwater_proto::metadata::NotesChange;
+use highwater_proto::metadata::change::Kind;
 use std::collections::BTreeMap;
 
 /// An `Apply` that a rollback has interrupted must not surprise anybody after the next upgrade.
 const APPLY_LASTS_MS: i64 = 7 * 24 * 3_600_000;
 
-/// Returns the command that turns the balancer on by default, and gives the producer ids a base.
-pub(crate) fn mark_new_cluster(image: &Image) -> Command {
-    image.notes_command(NotesChange { marks_new_cluster: true, ..NotesChange::default() })
-}
-
 pub(crate) fn is_applying(image: &Image, now_ms: i64) -> bool {
     now_ms < image.notes.apply_until_ms
 }
 
-pub(crate) fn begin_apply(image: &Image, now_ms: i64) -> Command {
-    image.notes_command(NotesChange { apply_until_ms: Some(now_ms + APPLY_LASTS_MS), ..NotesChange::default() })
+pub(crate) fn begin_apply(now_ms: i64) -> Command {
+    Command::from(Kind::Notes(NotesChange { apply_until_ms: Some(now_ms + APPLY_LASTS_MS), ..NotesChange::default() }))
 }
 
-pub(crate) fn end_apply(image: &Image) -> Command {
-    image.notes_command(NotesChange { apply_until_ms: Some(0), ..NotesChange::default() })
+pub(crate) fn end_apply() -> Command {
+    Command::from(Kind::Notes(NotesChange { apply_until_ms: Some(0), ..NotesChange::default() }))
 }
 
 pub(crate) fn is_held(image: &Image, topic: TopicId, now_ms: i64) -> bool {
@@ -44,7 +40,10 @@ pub(crate) fn hold(
     let new = topics.into_iter().map(|topic| (topic.to_string(), until_ms));
     let all = Vec::from_iter(ended.chain(new).collect::<BTreeMap<_, _>>());
     let command = |part: &[(String, i64)]| {
-        image.notes_command(NotesChange { holds_until_ms: part.iter().cloned().collect(), ..NotesChange::default() })
+        Command::from(Kind::Notes(NotesChange {
+            holds_until_ms: part.iter().cloned().collect(),
+            ..NotesChange::default()
+        }))
     };
     all.chunks(PARTITIONS_PER_COMMAND_MAX).map(command).collect()
 }
@@ -54,20 +53,16 @@ mod tests {
     use super::*;
     use crate::testing::image_with;
     use highwater_ids::RaftIndex;
-    use highwater_metadata::levels::LEVEL_FEATURE;
     use uuid::Uuid;
 
     #[test]
-    fn a_hold_ends_and_the_next_one_deletes_it_at_each_level() {
-        for level in [4, 5] {
-            let mut image = image_with(&[1]);
-            image.features.insert(LEVEL_FEATURE.into(), level);
-            let [first, second] = [1, 2].map(|number| TopicId(Uuid::from_u128(number)));
-            let applied = image.apply(RaftIndex(8), &hold(&image, [first], 0, 100)[0]);
-            assert!(applied.events.is_empty(), "nobody watches the notes");
-            assert!(is_held(&image, first, 99) && !is_held(&image, first, 100) && !is_held(&image, second, 0));
-            image.apply(RaftIndex(9), &hold(&image, [second], 100, 200)[0]);
-            assert_eq!(Vec::from_iter(image.notes.holds_until_ms.keys()), [&second.to_string()]);
-        }
+    fn a_hold_ends_and_the_next_one_deletes_it() {
+        let mut image = image_with(&[1]);
+        let [first, second] = [1, 2].map(|number| TopicId(Uuid::from_u128(number)));
+        let applied = image.apply(RaftIndex(8), &hold(&image, [first], 0, 100)[0]);
+        assert!(applied.events.is_empty(), "nobody watches the notes");
+        assert!(is_held(&image, first, 99) && !is_held(&image, first, 100) && !is_held(&image, second, 0));
+        image.apply(RaftIndex(9), &hold(&image, [second], 100, 200)[0]);
+        assert_eq!(Vec::from_iter(image.notes.holds_until_ms.keys()), [&second.to_string()]);
     }
 }

@@ -8,7 +8,6 @@ use highwater_config::topic::PINNED;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::config_layers::ConfigLayers;
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::levels::Feature;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
@@ -24,8 +23,7 @@ impl Settings {
     pub(crate) fn of(image: &Image, config: &NodeConfig) -> Settings {
         let layers = ConfigLayers::new(&image.configs, &config.kafka, config.node_id);
         Settings {
-            enabled: layers.text(ENABLE).parse().unwrap_or(image.notes.balances_by_default)
-                && image.allows(Feature::Balancer),
+            enabled: layers.text(ENABLE).parse().unwrap_or(image.notes.balances_by_default),
             tolerance: Tolerance { percent: layers.get(TOLERANCE_PERCENT), bytes: layers.get(TOLERANCE_BYTES) },
             moves_max: layers.get(MOVES_MAX),
             disk_free_percent: layers.get(DISK_FREE_PERCENT),

@@ -5,7 +5,6 @@ use crate::replica_states::{FolderSpace, ReplicaStates};
 use futures::future::join_all;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Feature;
 use highwater_platform::threads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,12 +30,7 @@ impl Survey {
         let (answers, disks) = tokio::join!(join_all(asked), ask_disks(takers().collect(), replicas));
         let silent_leader = answers.iter().find(|(_, answer)| answer.is_err()).map(|(broker, _)| *broker);
         let silent = takers().find(|broker| !disks.contains_key(broker)).or(silent_leader);
-        let gap = silent.map(|broker| match image.brokers.get(&broker).map(|known| &known.registration) {
-            Some(old) if !old.level().has(Feature::Balancer) => {
-                format!("broker {broker} runs release {}; upgrade it", old.version)
-            }
-            _ => format!("broker {broker} did not report its replicas and disks"),
-        });
+        let gap = silent.map(|broker| format!("broker {broker} did not report its replicas and disks"));
         let states = answers.into_iter().flat_map(|(_, answer)| answer.unwrap_or_default());
         let sizes = off_thread(move || states.map(|state| (state.partition, state.size_bytes)).collect::<Sizes>());
         Survey { sizes: sizes.await.unwrap_or_default(), disks, gap }

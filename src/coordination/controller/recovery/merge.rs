@@ -135,8 +135,8 @@ fn adopted(image: &Image, saved: &SavedState, adoption: &Adoption) -> String {
 fn leave_out_newer_configs(image: &Image, contents: &mut Contents) -> Option<String> {
     let (level, mut left_out) = (image.level(), BTreeSet::new());
     for configs in contents.topics.iter_mut().map(|topic| &mut topic.configs).chain(contents.configs.values_mut()) {
-        configs.retain(|name, value| {
-            let is_allowed = of_config(name, value).is_none_or(|feature| level.has(feature));
+        configs.retain(|name, _| {
+            let is_allowed = of_config(name).is_none_or(|feature| level.has(feature));
             left_out.extend((!is_allowed).then(|| name.clone()));
             is_allowed
         });

@@ -251,11 +251,11 @@ fn changed_access(
 
 /// Returns the newest level that all survivors know, or the image's if that is higher.
 pub fn recovered_level(image: &Image, examinations: &[Examination]) -> Level {
-    examinations.iter().map(newest_level).fold(Level::newest(), Level::min).max(image.level()).max(Level::RECOVERED_MIN)
+    examinations.iter().map(newest_level).fold(Level::newest(), Level::min).max(image.level())
 }
 
 fn newest_level(examination: &Examination) -> Level {
-    examination.newest_level.map_or(Level::RECOVERED_MIN, Level::of_field)
+    examination.newest_level.map_or(Level::OLDEST, Level::of_field)
 }
 
 /// Says whether the recovery finalizes an upgrade, and whether it begins a hold.

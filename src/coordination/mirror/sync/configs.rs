@@ -109,7 +109,7 @@ pub fn plan(source: &[SourceConfig], defaults: &BTreeMap<&'static str, String>) 
         if !is_set_on_topic && !ALWAYS_COPIED.contains(&name.as_str()) {
             continue;
         }
-        // A plain topic may have set the defaults of schedules, which a cluster below level 5 cannot store.
+        // A plain topic may have set the defaults of schedules, which its copy does not need.
         let is_set = (*is_set_on_topic && !schedule::is_topic_config(name)) || ALWAYS_SET.contains(&name.as_str());
         match topic::normalise(name, value) {
             _ if is_local(name, has_schemas) => plan.local.push(format!("{name}={value}")),
@@ -149,7 +149,7 @@ pub fn changes(image: &Image, topic: &str, plan: &ConfigPlan) -> BTreeMap<String
 /// Returns the plan, unless the copy would get a config that the cluster's feature level lacks.
 pub(crate) fn within_level(image: &Image, topic: &str, plan: ConfigPlan) -> Result<ConfigPlan, SyncError> {
     for (name, value) in changes(image, topic, &plan) {
-        if let Some(feature) = value.and_then(|value| needed_features::of_config(&name, &value)) {
+        if let Some(feature) = value.and(needed_features::of_config(&name)) {
             image.require(feature).map_err(|refusal| SyncError::Local(refusal.to_string()))?;
         }
     }

@@ -8,8 +8,8 @@ use regex::{RegexBuilder, RegexSet, RegexSetBuilder};
 pub const EXCLUDE_TOPICS: &str = "exclude.topics";
 pub const SKIP_ACLS: &str = "skip.acls";
 pub const REPLICATION_FACTOR: &str = "replication.factor";
-/// Patterns may match users' topics that begin with `__`. Links of release 0.4 lack this option and keep their choice
-/// of topics, because this cluster's own clients may use such names by now.
+/// Patterns may match users' topics that begin with `__`. An old link lacks this option and keeps its choice of
+/// topics, because this cluster's own clients may use such names by now.
 pub const UNDERSCORED_TOPICS: &str = "underscored.topics";
 
 /// Topics that brokers or their plugins write about their own cluster. Kafka marks only some of them as internal.

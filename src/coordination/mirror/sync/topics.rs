@@ -121,8 +121,8 @@ pub(crate) async fn copy(
     submit(context, names, Intent::SetConfigs { changes, validate_only: false }, &mut problems).await?;
     let left_behind = overlooked.first().map(|first| {
         format!(
-            "topics that begin with __ match and are not copied ({first}, and {} more), because release 0.4 created \
-             the link; `highwater mirror create --replace` includes them, unless you exclude them",
+            "topics that begin with __ match and are not copied ({first}, and {} more), because an earlier release \
+             created the link; `highwater mirror create --replace` includes them, unless you exclude them",
             overlooked.len() - 1
         )
     });

@@ -42,11 +42,8 @@ impl Fetchers {
         epoch: LeaderEpoch,
         durability: Durability,
     ) {
-        let lane_count = match self.node.image.load() {
-            image if image.allows(Feature::ManyFetchLanes) => lanes::count(),
-            image if image.allows(Feature::FetchLanes) => lanes::count().min(4),
-            _ => 1,
-        };
+        let has_many = self.node.image.load().allows(Feature::ManyFetchLanes);
+        let lane_count = if has_many { lanes::count() } else { lanes::count().min(4) };
         let lane = (partition.id.spread() % usize::from(lane_count)) as u8;
         let key = FetcherKey { leader, is_synced: durability == Durability::Sync, lane };
         if self.assigned.get(&partition.id).is_some_and(|known| *known != key) {

@@ -28,7 +28,7 @@ impl Partition {
         self.update(|state, actions| {
             let (me, before, epoch_before) = (self.node.broker, state.role.snapshot(), state.role.epoch());
             let Some(view) = image.partition(self.id) else { return (before, before) };
-            if let Some(log) = state.log.as_mut().filter(|_| image.allows(Feature::JournaledFirstRecords)) {
+            if let Some(log) = state.log.as_mut() {
                 log.allow_journaled_first_flush();
             }
             let Some(has_changed) = state.role.show(view, me) else { return (before, before) };

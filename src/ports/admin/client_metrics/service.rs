@@ -7,7 +7,6 @@ use crate::context::nodes::{BRIEF_WAIT, CallTerms};
 use crate::context::parts::AdminParts;
 use highwater_ids::BrokerId;
 use highwater_metadata::intent::Intent;
-use highwater_metadata::levels::Feature;
 use highwater_platform::{clock, threads};
 use highwater_proto::admin::client_metrics_server::ClientMetrics;
 use highwater_proto::admin::*;
@@ -29,10 +28,7 @@ impl ClientMetrics for ClientMetricsService {
             None => {}
         }
         let image = self.parts.image();
-        // Older releases have no client metrics, and would write each call into their audit log.
-        let asked = image.brokers.iter().filter(|(id, broker)| {
-            **id == self.parts.me() || (!broker.fenced && broker.registration.level().has(Feature::ClientMetrics))
-        });
+        let asked = image.brokers.iter().filter(|(id, broker)| **id == self.parts.me() || !broker.fenced);
         let requests =
             asked.map(|(id, _)| (*id, ListClientInstancesRequest { only_node: Some(id.0), ..request.clone() }));
         let (here, terms) = (|request| self.list_here(request, order), CallTerms::wait(BRIEF_WAIT));

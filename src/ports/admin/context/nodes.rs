@@ -35,8 +35,7 @@ pub(crate) const BRIEF_WAIT: Duration = Duration::from_millis(700);
 ///
 /// Each such call has its own connection. A broker that has vanished then fails the dial, and the caller knows that a
 /// retry is safe. Slow calls also take none of the shared connection's streams.
-pub(crate) const FORWARDED: CallTerms =
-    CallTerms { is_pooled: false, ..CallTerms::wait(Duration::from_secs(15)).any_release() };
+pub(crate) const FORWARDED: CallTerms = CallTerms { is_pooled: false, ..CallTerms::wait(Duration::from_secs(15)) };
 /// Size limit of a response: a group or a topic with some 50,000 partitions.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Size limit of a response with a whole record, whose batch may have 64 MiB, or with the history of all nodes.
@@ -47,19 +46,13 @@ pub(crate) const LARGE_RESPONSE_BYTES_MAX: usize = 65 << 20;
 pub(crate) struct CallTerms {
     wait: Duration,
     bytes_max: usize,
-    any_release: bool,
     skips_fenced: bool,
     is_pooled: bool,
 }
 
 impl CallTerms {
     pub(crate) const fn wait(wait: Duration) -> CallTerms {
-        CallTerms { wait, bytes_max: RESPONSE_BYTES_MAX, any_release: false, skips_fenced: false, is_pooled: true }
-    }
-
-    /// Also calls brokers before 0.3. Other calls to them fail with UNIMPLEMENTED, and do not reach their admin ports.
-    pub(crate) const fn any_release(self) -> CallTerms {
-        CallTerms { any_release: true, ..self }
+        CallTerms { wait, bytes_max: RESPONSE_BYTES_MAX, skips_fenced: false, is_pooled: true }
     }
 
     /// Fails at once for a fenced broker, instead of waiting for it.
@@ -156,7 +149,7 @@ impl Nodes {
             if terms.skips_fenced && self.channels.is_fenced(node) {
                 return Err(Cause::Fenced);
             }
-            let channel = self.channels.get(node, terms.any_release, terms.is_pooled).await?;
+            let channel = self.channels.get(node, terms.is_pooled).await?;
             let mut client = Grpc::new(channel).max_decoding_message_size(terms.bytes_max);
             let response = match client.ready().await {
                 Ok(()) => client.unary(Request::new(request), PathAndQuery::from_static(path), RawCodec).await,

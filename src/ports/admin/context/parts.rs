@@ -103,8 +103,6 @@ impl AdminParts {
         match self.controller.submit(Intent::Barrier, INTENT_TIMEOUT).await {
             Ok(IntentAnswer::Barrier(index)) if self.image().index >= index => Ok(self.image()),
             Ok(_) => Err(Status::unavailable("this node's metadata is behind the controller's; retry")),
-            // A controller of release 0.2 knows no barrier. Until it is upgraded, this node's image has to do.
-            Err(SubmitError::Refused(_)) => Ok(self.image()),
             // The barrier may be committed, but the caller has not changed anything yet.
             Err(SubmitError::Timeout(_) | SubmitError::Unreachable(_)) => {
                 Err(errors::of_submit(&SubmitError::NoController))

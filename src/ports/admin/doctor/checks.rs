@@ -108,10 +108,7 @@ pub(crate) fn examine(facts: &Facts) -> FindProblemsResponse {
 fn incomplete_checks(facts: &Facts) -> Vec<String> {
     let is_old =
         facts.stale_ms.is_some() || facts.report.as_ref().is_none_or(|report| facts.image.index < report.committed);
-    let lacks_nodes = facts
-        .nodes
-        .values()
-        .any(|state| matches!(state, NodeState::Silent { .. } | NodeState::Blocked | NodeState::Older));
+    let lacks_nodes = facts.nodes.values().any(|state| matches!(state, NodeState::Silent { .. } | NodeState::Blocked));
     let incomplete = CHECKS.iter().filter(|(_, needs, _)| match needs {
         Needs::Nothing => false,
         Needs::CurrentImage => is_old,

@@ -3,7 +3,6 @@
 use highwater_ids::BrokerId;
 use highwater_metadata::event::IndexedEvent;
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::status::QuorumMember;
 use highwater_metadata::voters::report::QuorumReport;
 use highwater_platform::address::is_loopback;
@@ -35,8 +34,6 @@ pub(crate) enum NodeState {
     Examined(Box<Examined>),
     /// The broker was fenced when the examination began, so it was not asked.
     Fenced,
-    /// The node runs a release without the doctor.
-    Older,
     /// The process runs, but the threads that serve clients and the admin port are blocked.
     Blocked,
     Silent {
@@ -73,20 +70,14 @@ impl Facts {
     }
 
     pub(crate) fn responds(&self, node: BrokerId) -> bool {
-        matches!(self.nodes.get(&node), Some(NodeState::Examined(_) | NodeState::Older))
+        matches!(self.nodes.get(&node), Some(NodeState::Examined(_)))
     }
 
     /// Tells whether other copies may be stopped or dropped in favour of this broker's.
     pub(crate) fn is_sound(&self, broker: BrokerId) -> bool {
         match self.nodes.get(&broker) {
             Some(NodeState::Examined(examined)) => !examined.facts.directories.iter().any(DirectoryFacts::is_failing),
-            // An older release tells nothing over its cluster port, and must not hold up its own upgrade.
-            Some(NodeState::Older | NodeState::Silent { .. }) => self
-                .image
-                .brokers
-                .get(&broker)
-                .is_some_and(|broker| !broker.registration.level().has(Feature::HealthFacts)),
-            Some(NodeState::Fenced | NodeState::Blocked) | None => false,
+            _ => false,
         }
     }
 

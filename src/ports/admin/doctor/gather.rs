@@ -96,7 +96,6 @@ impl Gatherer {
             Ok(facts) if facts.node != node.0 => (format!("its admin address leads to node {}", facts.node), wait),
             Ok(facts) => return examined(facts, sent_ms, None),
             Err(CallError { cause: Cause::Fenced, .. }) => return NodeState::Fenced,
-            Err(error) if error.is_older_release() => return NodeState::Older,
             Err(error) => {
                 let reason = error.reason();
                 (reason.message().into(), if reason.code() == Code::DeadlineExceeded { SECOND_WAIT } else { wait })

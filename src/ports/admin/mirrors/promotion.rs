@@ -94,11 +94,6 @@ impl Promotion<'_> {
         if !differing.is_empty() {
             warnings.push("if a group must not go on from there, move it with `highwater group reset-offsets`".into());
         }
-        if copies.iter().any(|copy| !copy.has_compared) {
-            let old =
-                "a coordinator runs release 0.4, so it copied no share groups, and a group may be ahead of the source";
-            warnings.push(old.into());
-        }
         Ok(warnings)
     }
 

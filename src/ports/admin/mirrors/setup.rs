@@ -124,7 +124,7 @@ pub(crate) async fn reverse(
     let is_unmarked = |ban: &Acl| acls::exists(&image, ban) && !lifted.contains(ban);
     for topic in report.topics.clone().iter().filter(|topic| is_unmarked(&acls::write_ban(topic))) {
         let problem = "An ACL here denies User:* all writes to it, and will do so after a promotion too.";
-        let remedy = "If `promote --deny-writes` of release 0.4 added it, use `highwater acl remove`.";
+        let remedy = "If `promote --deny-writes` of an earlier release added it, use `highwater acl remove`.";
         report.add(Severity::Warning, "topic", topic, problem, remedy);
     }
     schedules::end_pauses(links, &plan, &mut report).await?;

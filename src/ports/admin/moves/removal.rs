@@ -1,7 +1,7 @@
 //! The steps of a broker's removal. They keep no state: the image shows which step is next.
 
 use super::survey::{Survey, Targets};
-use crate::brokers::{BrokersService, require_can_stop};
+use crate::brokers::BrokersService;
 use crate::cluster::ClusterService;
 use crate::context::errors;
 use crate::context::nodes::CallTerms;
@@ -57,9 +57,6 @@ impl Removal {
     }
 
     pub(crate) async fn stop(&self, broker: i32) -> Result<StopBrokerResponse, Status> {
-        // A broker of release 0.4 does not check this itself.
-        let asked = CanStopRequest { node: broker, allow_downtime: false };
-        require_can_stop(broker, self.brokers.can_stop(Request::new(asked)).await?.get_ref())?;
         let here = |request| async move { Ok(self.brokers.stop(Request::new(request)).await?.into_inner()) };
         Ok(self
             .parts

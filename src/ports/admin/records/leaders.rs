@@ -11,9 +11,6 @@ pub(crate) fn failure(error: &CallError, silence: &str) -> Status {
     match &error.cause {
         Cause::NoAddress(_) => Status::unavailable(format!("broker {broker} has no valid admin address")),
         _ if error.is_silence() => Status::deadline_exceeded(silence),
-        _ if error.is_older_release() => {
-            Status::failed_precondition(format!("broker {broker} runs a version without this call; upgrade it"))
-        }
         _ if error.is_distrust() => Status::failed_precondition(format!(
             "broker {broker} does not let this node at its records; check its version, and its tls.node_names or \
              {ANONYMOUS_RECORDS}"

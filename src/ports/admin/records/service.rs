@@ -15,7 +15,6 @@ use highwater_budget::{Lease, Share, pool};
 use highwater_group::topic::is_internal;
 use highwater_ids::*;
 use highwater_metadata::image::topics::Topic;
-use highwater_metadata::levels::Feature;
 use highwater_proto::admin::records_server::Records;
 use highwater_proto::admin::{ListRecordsRequest, ListRecordsResponse, SendRecordRequest, SendRecordResponse};
 use highwater_proto::rpc;
@@ -55,10 +54,6 @@ impl Records for RecordsService {
         let (_call, mut request, image) = (self.admit()?, request.into_inner(), self.parts.image());
         let topic = errors::find_topic(&image, &request.topic)?;
         let mut query = Query::of(&request)?;
-        if !request.filter.is_empty() {
-            // A leader of an older release would ignore the filter.
-            image.require(Feature::Schemas).map_err(|error| Status::failed_precondition(error.to_string()))?;
-        }
         if request.decode || !request.filter.is_empty() {
             let access = match request.login.as_ref().filter(|_| !acls.is_limited()) {
                 Some(login) => login::access_of(login, self.authorizer.as_ref(), &image),
@@ -175,13 +170,8 @@ impl RecordsService {
             return timeout(wait, reading).await.map_err(|_| Status::deadline_exceeded(silence))?;
         }
         let request = ListRecordsRequest { local_partitions, ..request.clone() };
-        let (terms, is_filtered) = (CallTerms::wait(wait).any_release().large_response(), !request.filter.is_empty());
-        let listed = self.parts.nodes.call(leader, rpc::records::LIST, request, terms).await;
-        let mut listed: ListRecordsResponse = listed.map_err(|error| leaders::failure(&error, &silence))?;
-        if is_filtered && listed.unsearched.is_none() {
-            listed.problems.push(format!("broker {leader} runs an older release, whose filter may miss records"));
-        }
-        Ok(Page::of_response(query, listed))
+        let listed = self.parts.nodes.call(leader, rpc::records::LIST, request, CallTerms::wait(wait).large_response());
+        Ok(Page::of_response(query, listed.await.map_err(|error| leaders::failure(&error, &silence))?))
     }
 }
 

@@ -52,7 +52,7 @@ async fn copy(fan_out: &FanOut, source: Option<(BrokerId, BrokerEpoch)>) {
         let answer = fan_out.ask(broker, request, WAIT_MAX + RETRY_PAUSE).await;
         let pause = match answer {
             Ok(_) => CALL_PAUSE,
-            Err(error) if error.is_older_release() || error.is_distrust() => REFUSED_PAUSE,
+            Err(error) if error.is_distrust() => REFUSED_PAUSE,
             Err(_) => RETRY_PAUSE,
         };
         sleep(pause).await;

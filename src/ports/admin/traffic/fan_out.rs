@@ -4,14 +4,12 @@ use super::history::History;
 use super::local::LocalTraffic;
 use crate::context::nodes::{BRIEF_WAIT, CallError, CallTerms, Cause, Nodes, join_each};
 use highwater_ids::{BrokerEpoch, BrokerId};
-use highwater_metadata::levels::Feature;
 use highwater_proto::admin::{HistoryRequest, NodeReport, NodeReportRequest};
 use highwater_proto::rpc;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::Status;
 
 pub(crate) struct FanOut {
     pub local: Arc<LocalTraffic>,
@@ -62,12 +60,7 @@ impl FanOut {
         wait: Duration,
     ) -> Result<NodeReport, CallError> {
         let image = self.local.quorum.image();
-        let epoch = match image.brokers.get(&node) {
-            Some(broker) if broker.registration.level().has(Feature::Traffic) => broker.epoch,
-            // An older release has no figures, so not even its cluster port is asked each second.
-            Some(_) => return Err(CallError { node, cause: Cause::Failed(Status::unimplemented("")) }),
-            None => return Err(CallError { node, cause: Cause::Fenced }),
-        };
+        let epoch = image.brokers.get(&node).ok_or(CallError { node, cause: Cause::Fenced })?.epoch;
         let merged = self.elections_revisions.lock().get(&node).copied().filter(|(of_epoch, _)| *of_epoch == epoch);
         let (has_history, elections_revision) = (request.history.is_some(), merged.map_or(0, |(_, revision)| revision));
         let known = || self.local.read_history(History::positions);

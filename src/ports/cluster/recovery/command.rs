@@ -48,7 +48,7 @@ impl Recoverer {
         let facts = self.plan_facts(roster.clone()).await?;
         self.check_checkpoints(&facts)?;
         let (checkpoint, lineage) = (facts.bucket.newest_number(), facts.image.lineage());
-        let level = (facts.level > Level::RECOVERED_MIN).then_some(facts.level.0.into());
+        let level = (facts.level > Level::OLDEST).then_some(facts.level.0.into());
         let Plan { recovery, .. } = make_plan(facts).await?;
         if request.token.is_empty() {
             return Ok(report::planned(&recovery));

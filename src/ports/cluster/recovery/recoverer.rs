@@ -190,7 +190,7 @@ impl Recoverer {
 }
 
 pub(super) fn ordered_level(order: &Order) -> Level {
-    order.level.map_or(Level::RECOVERED_MIN, Level::of_field)
+    order.level.map_or(Level::OLDEST, Level::of_field)
 }
 
 fn restarting() -> Status {

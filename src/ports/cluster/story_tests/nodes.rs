@@ -306,7 +306,7 @@ fn registration(me: RaftNodeId, incarnation: IncarnationId, config: &NodeConfig)
         cluster_endpoint: endpoint(&config.cluster_listener.advertised),
         admin_endpoint: endpoint(&config.admin_listener.advertised),
         rack: None,
-        version: "0".into(),
+        version: highwater_metadata::levels::own_version(),
     }
 }
 

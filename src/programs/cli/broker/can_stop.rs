@@ -1,26 +1,15 @@
 //! `highwater broker can-stop`: tells a script whether it may stop a node now.
 
-use crate::cluster_access::{
-    AdminChannel, BrokersClient, ClusterAccess, ClusterClient, MESSAGE_BYTES_MAX, QuorumClient, TopicsClient,
-    call_error,
-};
+use crate::cluster_access::{BrokersClient, ClusterAccess, call_error};
 use crate::output::{self, Format};
 use clap::Args;
-use highwater_admin_api::can_stop::decision::{LedPartition, StopDecision};
-use highwater_admin_api::can_stop::roll_call;
-use highwater_config::topic::MIN_INSYNC_REPLICAS;
-use highwater_ids::BrokerId;
-use highwater_metadata::image::configs::min_isr;
-use highwater_proto::admin::configs_client::ConfigsClient;
-use highwater_proto::admin::{
-    CanStopRequest, CanStopResponse, DescribeClusterRequest, DescribeQuorumRequest, DescribeTopicRequest,
-    ListConfigsRequest, ListTopicsRequest, Liveness,
-};
+use highwater_proto::admin::{CanStopRequest, CanStopResponse};
 use highwater_text::times;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tonic::{Code, Response, Status};
+use tonic::Code::{NotFound, PermissionDenied, Unauthenticated, Unimplemented};
+use tonic::{Response, Status};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
@@ -44,7 +33,7 @@ pub(crate) async fn run(command: CanStop, access: &ClusterAccess, format: Format
     let (response, is_known) = loop {
         let (response, is_known) = match ask(access, node, allow_downtime).await {
             Ok(response) => (response, true),
-            Err(status) if matches!(status.code(), Code::NotFound | Code::PermissionDenied | Code::Unauthenticated) => {
+            Err(status) if matches!(status.code(), NotFound | PermissionDenied | Unauthenticated | Unimplemented) => {
                 return Err(call_error(status));
             }
             Err(status) => {
@@ -86,62 +75,5 @@ pub(crate) async fn run(command: CanStop, access: &ClusterAccess, format: Format
 pub(crate) async fn ask(access: &ClusterAccess, node: i32, allow_downtime: bool) -> Result<CanStopResponse, Status> {
     let one_line = |error: anyhow::Error| error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
     let channel = access.admin().await.map_err(|error| Status::unavailable(one_line(error)))?;
-    match BrokersClient::new(channel.clone()).can_stop(CanStopRequest { node, allow_downtime }).await {
-        // A node before 0.5 lacks the method, and refuses unknown methods to all roles but admin.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            // A topic that was deleted meanwhile is no reason to give up.
-            let retry = |status: Status| match status.code() {
-                Code::NotFound => Status::unavailable(status.message()),
-                _ => status,
-            };
-            decide_here(&channel, node).await.map_err(retry)?.response(node, allow_downtime)
-        }
-        response => response.map(Response::into_inner),
-    }
-}
-
-/// Makes the decision on one node from the descriptions that older releases give.
-async fn decide_here(channel: &AdminChannel, node: i32) -> Result<StopDecision, Status> {
-    // A caller who may not ask learns nothing about the quorum from a refusal.
-    if let Err(status) = QuorumClient::new(channel.clone()).describe(DescribeQuorumRequest {}).await
-        && status.code() == Code::PermissionDenied
-    {
-        return Err(status);
-    }
-    let report = roll_call::take(|| async {
-        QuorumClient::new(channel.clone()).describe(DescribeQuorumRequest {}).await.ok().map(Response::into_inner)
-    })
-    .await?;
-    let cluster = ClusterClient::new(channel.clone()).describe(DescribeClusterRequest::default()).await?.into_inner();
-    if cluster.applied_index < report.committed_index {
-        return Err(Status::unavailable("the node's metadata is behind the controller's"));
-    }
-    let brokers = cluster.nodes.iter().filter(|node| node.broker);
-    let brokers = brokers.map(|broker| (broker.id, broker.liveness() == Liveness::Alive)).collect();
-    let mut decision = StopDecision::new(&report, &brokers);
-    if !cluster.nodes.iter().any(|found| found.id == node && found.in_sync > 0) {
-        return Ok(decision);
-    }
-    let mut topics = TopicsClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    for topic in topics.list(ListTopicsRequest { include_internal: true }).await?.into_inner().topics {
-        let request = ListConfigsRequest { topic: Some(topic.name.clone()), ..ListConfigsRequest::default() };
-        let configs = ConfigsClient::new(channel.clone()).list(request).await?.into_inner().configs;
-        let minimum =
-            configs.into_iter().find(|config| config.name == MIN_INSYNC_REPLICAS.name()).and_then(|found| found.value);
-        let topic = topics.describe(DescribeTopicRequest { name: topic.name, local_only: true }).await?.into_inner();
-        for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
-            let replicas =
-                partition.replicas.len().saturating_sub(partition.adding.len().max(partition.removing.len()));
-            let isr: Vec<_> = partition.isr.iter().copied().map(BrokerId).collect();
-            let min_isr = min_isr(minimum.as_deref(), replicas).min(replicas).max(1);
-            decision.add(&LedPartition {
-                topic: &topic.name,
-                number: partition.partition,
-                isr: &isr,
-                replicas,
-                min_isr,
-            });
-        }
-    }
-    Ok(decision)
+    BrokersClient::new(channel).can_stop(CanStopRequest { node, allow_downtime }).await.map(Response::into_inner)
 }

@@ -22,13 +22,13 @@ pub(crate) async fn stop_process(access: &ClusterAccess, broker: i32) -> anyhow:
         let Ok((channel, _)) = access.probe(address).await else { continue };
         match BrokersClient::new(channel).stop(StopBrokerRequest { broker }).await {
             Ok(_) => return Ok(()),
-            // Another node, or one of an older release.
-            Err(status) if matches!(status.code(), Code::NotFound | Code::Unimplemented) => {}
+            // This is another node.
+            Err(status) if status.code() == Code::NotFound => {}
             Err(status) => return Err(call_error(status)),
         }
     }
     anyhow::bail!(
-        "broker {broker} is empty, but cannot be told to stop: it is not upgraded, or needs its address in --admin. \
+        "broker {broker} is empty, but cannot be told to stop: it needs its address in --admin. \
          Stop its process, and run the command again"
     )
 }

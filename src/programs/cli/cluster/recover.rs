@@ -21,7 +21,6 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 /// The same, until a node has told that the recovery has begun.
 const FIRST_SILENCE_MAX: Duration = Duration::from_secs(15);
-const OLD_NODE: &str = "it runs a release that cannot recover; start it with this release, on the same data directory";
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("subject").required(true).args(["lost", "last"]))]
@@ -133,7 +132,7 @@ async fn ask_any(
     access: &ClusterAccess,
     call: impl AsyncFn(RecoveryClient<AdminChannel>) -> Result<tonic::Response<RecoveryReport>, Status>,
 ) -> Result<RecoveryReport, Status> {
-    let (mut refusal, mut failures, mut are_all_old) = (None, Vec::new(), true);
+    let (mut refusal, mut failures) = (None, Vec::new());
     let mut hint = "; --admin names the nodes to ask";
     for address in &access.admin {
         let asked = async {
@@ -146,18 +145,15 @@ async fn ask_any(
         };
         match asked.await {
             Ok(report) => return Ok(report.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => failures.push(format!("{address}: {OLD_NODE}")),
             Err(status) if status.code() == Code::NotFound => refusal = Some(status),
             Err(status) if is_refusal(&status) => return Err(status),
             Err(status) => {
-                are_all_old = false;
                 failures.push(format!("{address}: {}", call_error(status)));
             }
         }
     }
-    let code = if are_all_old { Code::Unimplemented } else { Code::Unavailable };
     let text = format!("no surviving node can tell ({}){hint}", failures.join("; "));
-    Err(refusal.unwrap_or_else(|| Status::new(code, text)))
+    Err(refusal.unwrap_or_else(|| Status::unavailable(text)))
 }
 
 /// Tells whether a repeated call would fail in the same way.

@@ -1,6 +1,6 @@
 //! `highwater cluster upgrade`: shows and raises the feature level.
 
-use crate::cluster_access::{ClusterAccess, call_error_or_upgrade};
+use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table};
 use crate::{cells, json};
 use clap::Subcommand;
@@ -9,8 +9,6 @@ use highwater_proto::admin::{DescribeUpgradeRequest, FinalizeUpgradeRequest, Upg
 use highwater_text::escape::escaped;
 use highwater_text::words;
 
-const OLD_NODE: &str = "this node runs a release before 0.5, so the upgrade is not finalized; upgrade the node, or ask \
-                        another one with --admin";
 const FORMER_NODE: &str = "the upgrade is not finalized, because the node that responded runs the former release; \
                            upgrade all nodes first";
 
@@ -28,7 +26,7 @@ pub(crate) async fn run(upgrade: Upgrade, access: &ClusterAccess, format: Format
         Upgrade::Status => client.describe(DescribeUpgradeRequest {}).await,
         Upgrade::Finalize => client.finalize(FinalizeUpgradeRequest {}).await,
     };
-    let status = status.map_err(|status| call_error_or_upgrade(status, OLD_NODE))?.into_inner();
+    let status = status.map_err(call_error)?.into_inner();
     // A node of the former release knows no higher level, and so takes its own for the end of the upgrade.
     let has_newer_node = status.nodes.iter().any(|node| node.newest_level > Some(status.level));
     anyhow::ensure!(!has_newer_node || matches!(upgrade, Upgrade::Status), FORMER_NODE);

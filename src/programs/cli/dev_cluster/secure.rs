@@ -50,7 +50,7 @@ pub(crate) struct SecureConfig {
 pub(crate) fn config(root: &Path, node: u16) -> anyhow::Result<SecureConfig> {
     let security = SecurityFolder::open(&folder(root))?;
     let files = security.node_folder(node.into());
-    // Version 0.2.0 wrote no revocation list.
+    // An old folder has no revocation list.
     let has_crl = highwater_platform::disk::exists(&files.join(CRL));
     Ok(SecureConfig {
         network_sections: security.plan.node(node.into())?.network_sections(&files, has_crl),

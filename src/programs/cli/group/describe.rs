@@ -55,7 +55,7 @@ fn print(group: &DescribeGroupResponse, blocking_key: Option<&str>) -> anyhow::R
     Ok(())
 }
 
-/// Counts the partitions whose lag is unknown. A coordinator of release 0.4 sends only their rows.
+/// Counts the partitions whose lag is unknown.
 fn unmeasured(group: &DescribeGroupResponse) -> usize {
     let rows = group.partitions.iter().filter(|row| row.committed.is_some() && row.lag.is_none());
     rows.count().max(usize::try_from(group.lag_unknown_partitions).unwrap_or(0))

@@ -83,8 +83,7 @@ async fn of_configs(access: &ClusterAccess, request: AlterConfigsRequest) -> any
     if ends_tiering(&request) {
         match access.tier().await?.describe(DescribeTierRequest { topic: topic.clone(), with_disks: true }).await {
             Ok(described) => found.extend(losses::of_bucket(topic, Some(described.get_ref()), false)),
-            Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound | Code::Unimplemented) => {
-            }
+            Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::NotFound) => {}
             Err(status) => return Err(call_error(status)),
         }
     }

@@ -1,9 +1,8 @@
 //! Calls the `Mirrors` service.
 
-use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error_or_upgrade};
+use crate::cluster_access::{AdminChannel, ClusterAccess, MESSAGE_BYTES_MAX, call_error};
 use highwater_proto::admin::mirrors_client::MirrorsClient;
 use highwater_proto::admin::{DescribeMirrorsRequest, DescribeMirrorsResponse};
-use tonic::Status;
 
 /// Returns a client without a deadline of its own, because checks and promotions wait for the source.
 pub(crate) async fn client(access: &ClusterAccess) -> anyhow::Result<MirrorsClient<AdminChannel>> {
@@ -25,9 +24,5 @@ pub(crate) async fn describe(
     access: &ClusterAccess,
     request: DescribeMirrorsRequest,
 ) -> anyhow::Result<DescribeMirrorsResponse> {
-    Ok(with_limit(access.admin().await?).describe(request).await.map_err(mirror_error)?.into_inner())
-}
-
-pub(crate) fn mirror_error(status: Status) -> anyhow::Error {
-    call_error_or_upgrade(status, "the node runs a release without links; upgrade all nodes first")
+    Ok(with_limit(access.admin().await?).describe(request).await.map_err(call_error)?.into_inner())
 }

@@ -1,9 +1,9 @@
 //! `highwater mirror promote` and `failover`.
 
 use super::args::{Promote, Target};
-use super::calls::{self, client, mirror_error};
+use super::calls::{self, client};
 use super::{report, status};
-use crate::cluster_access::ClusterAccess;
+use crate::cluster_access::{ClusterAccess, call_error};
 use crate::confirmation;
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
@@ -35,7 +35,7 @@ pub(crate) async fn promote(access: &ClusterAccess, promote: Promote, format: Fo
             "interrupted, but the node goes on with the promotion until its timeout; see `highwater mirror status`"
         ),
     };
-    let promoted = promoted.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(mirror_error)?;
+    let promoted = promoted.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(call_error)?;
     report::change(&target.name, promoted.get_ref(), "promoted", format)
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn fail_over(access: &ClusterAccess, target: Target, yes: bool,
     }
     let request = ChangeMirrorRequest { name: target.name.clone(), topics: target.topics };
     let done = timeout(GRACE, client(access).await?.failover(request)).await;
-    let done = done.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(mirror_error)?;
+    let done = done.map_err(|_| anyhow::anyhow!(UNKNOWN_OUTCOME))?.map_err(call_error)?;
     report::change(&target.name, done.get_ref(), "failed over", format)
 }
 

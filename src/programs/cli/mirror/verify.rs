@@ -5,8 +5,8 @@ mod totals;
 
 use self::totals::{Totals, remark};
 use super::args::{Target, Verify};
-use super::calls::{self, client, mirror_error};
-use crate::cluster_access::{AdminChannel, ClusterAccess};
+use super::calls::{self, client};
+use crate::cluster_access::{AdminChannel, ClusterAccess, call_error};
 use crate::output::{self, Format};
 use crate::progress::CountProgress;
 use futures::{StreamExt, stream};
@@ -30,8 +30,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-const OLD_NODE: &str = "a node runs release 0.4, which compares no ends, keys, configs, ACLs or group offsets; upgrade all \
-                        nodes first";
 
 struct Verification<'a> {
     access: &'a ClusterAccess,
@@ -67,10 +65,7 @@ pub(crate) async fn run(access: &ClusterAccess, verify: Verify, format: Format) 
         let request = request.clone();
         async move { client.verify_metadata(request).await }
     };
-    let metadata = verification.call(wait + METADATA_TIMEOUT, compare).await.map_err(|status| match status.code() {
-        Code::Unimplemented => anyhow::anyhow!(OLD_NODE),
-        _ => mirror_error(status),
-    })?;
+    let metadata = verification.call(wait + METADATA_TIMEOUT, compare).await.map_err(call_error)?;
     verification.partition_count = metadata.source_ends.len() as u64;
     verification.totals.replace(Totals {
         compared: metadata.compared.unwrap_or_default(),
@@ -94,7 +89,7 @@ impl Verification<'_> {
         let mut totals = self.totals.borrow_mut();
         match walked {
             Ok(()) => totals.partitions += 1,
-            Err(status) => totals.unchecked.push(remark(subject, mirror_error(status).to_string())),
+            Err(status) => totals.unchecked.push(remark(subject, call_error(status).to_string())),
         }
     }
 
@@ -102,7 +97,7 @@ impl Verification<'_> {
     async fn walk(&self, mut request: FindMirrorDifferencesRequest, mut wanted_end: Option<i64>) -> Result<(), Status> {
         let last = loop {
             let step = self.step(&request).await?;
-            let source_end = step.source_end_offset.ok_or_else(|| Status::failed_precondition(OLD_NODE))?;
+            let source_end = step.source_end_offset.ok_or_else(|| Status::internal("the source's end is unknown"))?;
             let wanted_end = *wanted_end.get_or_insert(source_end);
             let missing = if step.is_copying { wanted_end.min(source_end) } else { source_end } - step.end_offset;
             match step.next_offset {
@@ -140,9 +135,6 @@ impl Verification<'_> {
         let find = |mut client: MirrorsClient<AdminChannel>| async move {
             let response = client.find_differences(request.clone()).await?;
             let step = response.get_ref();
-            if request.key_ticket.is_some() && step.key_ticket.is_none() && step.live_keys.is_none() {
-                return Err(Status::failed_precondition(OLD_NODE));
-            }
             if step.next_offset.is_some_and(|next| next <= request.offset) {
                 return Err(Status::unavailable("the source sends nothing"));
             }

@@ -1,7 +1,7 @@
 //! `highwater schema config` and `skip-ids`: the settings of a subject or a context, and the next id.
 
 use crate::cells;
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::options::{by_name, name_and_value};
 use crate::output::{self, Format, Table};
 use anyhow::{Context, ensure};
@@ -76,11 +76,11 @@ pub(super) async fn run(config: Config, mut client: SchemasClient, format: Forma
             client.alter_settings(change(scope, names.into_iter().map(|name| (name, None)))?).await
         }
     };
-    print(response.map_err(schema_error)?.into_inner(), format)
+    print(response.map_err(call_error)?.into_inner(), format)
 }
 
 pub(super) async fn skip_ids(mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
-    let next_id = client.skip_ids(SkipSchemaIdsRequest {}).await.map_err(schema_error)?.into_inner().next_id;
+    let next_id = client.skip_ids(SkipSchemaIdsRequest {}).await.map_err(call_error)?.into_inner().next_id;
     match format {
         Format::Json => output::json(&json!({ "next_id": next_id })),
         Format::Table => output::line(format!("new schemas get ids from {next_id} on")),

@@ -1,6 +1,6 @@
 //! `highwater schema delete`.
 
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::confirmation;
 use crate::output::{self, Format};
 use clap::Args;
@@ -30,7 +30,7 @@ pub(super) async fn run(delete: Delete, mut client: SchemasClient, format: Forma
         confirmation::ask_name("subject", &subject, "nothing was removed", "confirm")?;
     }
     let request = DeleteSubjectRequest { subject: subject.clone(), version, permanent };
-    let versions = client.delete(request).await.map_err(schema_error)?.into_inner().versions;
+    let versions = client.delete(request).await.map_err(call_error)?.into_inner().versions;
     match format {
         Format::Json => output::json(&json!({ "subject": subject, "versions": versions, "permanent": permanent })),
         Format::Table if permanent => output::line(format!("removed {} of {subject}", named("version", &versions))),

@@ -1,7 +1,7 @@
 //! `highwater schema export`: copies this cluster's schemas into another registry, through that one's import mode.
 
 use super::other_registry::{self, OtherRegistry};
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::output::{self, Format};
 use crate::progress::StepProgress;
 use anyhow::{Context, bail, ensure};
@@ -61,7 +61,7 @@ async fn read_ours(client: &mut SchemasClient) -> anyhow::Result<Copied> {
     for _ in 0..READS_MAX {
         let (mut copied, mut from, mut revision) = (Copied::default(), None, None);
         loop {
-            let part = client.export(ExportSchemasRequest { from }).await.map_err(schema_error)?.into_inner();
+            let part = client.export(ExportSchemasRequest { from }).await.map_err(call_error)?.into_inner();
             if *revision.get_or_insert(part.revision) != part.revision {
                 break;
             }

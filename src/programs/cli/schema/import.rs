@@ -1,7 +1,7 @@
 //! `highwater schema import`: copies another registry into this cluster.
 
 use super::other_registry::{self, OtherRegistry};
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::output::{self, Format};
 use crate::progress::StepProgress;
 use anyhow::{Context, ensure};
@@ -158,7 +158,7 @@ async fn call(
         request.skipped.push(messages::of_skipped(skipped));
         response = client.import(request.clone()).await;
     }
-    let response = response.map_err(schema_error)?.into_inner();
+    let response = response.map_err(call_error)?.into_inner();
     // A node of release 0.5 ignores the skipped versions of a request.
     Ok(match response.skipped_count {
         0 => {

@@ -1,6 +1,6 @@
 //! `highwater schema register` and `check`.
 
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::options;
 use crate::output::{self, Format};
 use anyhow::{Context, ensure};
@@ -43,7 +43,7 @@ pub(super) struct Proposal {
 }
 
 pub(super) async fn register(proposal: Proposal, mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
-    let registered = client.register(proposal.request()?).await.map_err(schema_error)?.into_inner();
+    let registered = client.register(proposal.request()?).await.map_err(call_error)?.into_inner();
     let SchemaVersion { subject, version, id, guid, .. } = registered.schema.unwrap_or_default();
     match format {
         Format::Json => output::json(
@@ -57,7 +57,7 @@ pub(super) async fn register(proposal: Proposal, mut client: SchemasClient, form
 }
 
 pub(super) async fn check(proposal: Proposal, mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
-    let checked = client.check(proposal.request()?).await.map_err(schema_error)?.into_inner();
+    let checked = client.check(proposal.request()?).await.map_err(call_error)?.into_inner();
     let CheckSchemaResponse { breaks, known_version, compatibility, is_new_subject } = checked;
     let subject = &proposal.subject;
     match known_version {

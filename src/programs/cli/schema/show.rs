@@ -1,6 +1,6 @@
 //! `highwater schema list`, `show` and `diff`.
 
-use crate::cluster_access::{SchemasClient, schema_error};
+use crate::cluster_access::{SchemasClient, call_error};
 use crate::output::{self, Format, Table, or_dash};
 use crate::{cells, json};
 use anyhow::Context;
@@ -57,7 +57,7 @@ pub(super) async fn list(list: List, mut client: SchemasClient, format: Format) 
     let link = loop {
         let skip = u32::try_from(subjects.len())?;
         let request = ListSubjectsRequest { filter: filter.clone(), include_deleted: list.deleted, skip, limit: 0 };
-        let page = client.list(request).await.map_err(schema_error)?.into_inner();
+        let page = client.list(request).await.map_err(call_error)?.into_inner();
         let is_last = page.subjects.is_empty() || (subjects.len() + page.subjects.len()) as u64 >= page.total;
         subjects.extend(page.subjects);
         if is_last {
@@ -83,12 +83,12 @@ pub(super) async fn show(show: Show, mut client: SchemasClient, format: Format) 
     anyhow::ensure!(!show.raw || format != Format::Json, "the JSON has the stored text in `text`; leave out --raw");
     let (mut subject, mut version) = (show.subject.unwrap_or_default(), show.version);
     if let Some(id) = show.id {
-        let found = client.find(FindSchemaRequest { subject, id, version }).await.map_err(schema_error)?;
+        let found = client.find(FindSchemaRequest { subject, id, version }).await.map_err(call_error)?;
         let schema = found.into_inner().schema.unwrap_or_default();
         (subject, version) = (schema.subject, Some(schema.version));
     }
     let request = DescribeSubjectRequest { subject, version, compare_with: None };
-    let described = client.describe(request).await.map_err(schema_error)?.into_inner();
+    let described = client.describe(request).await.map_err(call_error)?.into_inner();
     let (schema, summary) = (described.schema.unwrap_or_default(), described.summary.unwrap_or_default());
     let versions = described.versions.iter().rev();
     if format == Format::Json {
@@ -131,7 +131,7 @@ pub(super) async fn show(show: Show, mut client: SchemasClient, format: Format) 
 
 pub(super) async fn diff(diff: Diff, mut client: SchemasClient, format: Format) -> anyhow::Result<()> {
     let request = DescribeSubjectRequest { subject: diff.subject, version: diff.newer, compare_with: diff.older };
-    let described = client.describe(request).await.map_err(schema_error)?.into_inner();
+    let described = client.describe(request).await.map_err(call_error)?.into_inner();
     let SchemaVersion { subject, version, .. } = described.schema.unwrap_or_default();
     let other = described.compared_with.with_context(|| format!("'{subject}' has no version before {version}"))?;
     let (older, newer) = (other.min(version), other.max(version));

@@ -12,7 +12,7 @@ pub(crate) fn certificates_of(folder: &SecurityFolder, name: &str) -> anyhow::Re
     let copies = folder.root.join(ISSUED);
     let entries = if disk::exists(&copies) { disk::list(&copies)? } else { Vec::new() };
     let paths = entries.into_iter().map(|entry| copies.join(entry.name));
-    // Version 0.2.0 kept no copies.
+    // An old folder has no copies.
     let paths = paths.chain([folder.client_folder(name).join("client.pem")]);
     let authority = folder.authority()?;
     let mut found = Vec::new();

@@ -14,7 +14,7 @@ pub(crate) async fn run(include_internal: bool, access: &ClusterAccess, format: 
     let found = topics.list(ListTopicsRequest { include_internal }).await.map_err(call_error)?.into_inner().topics;
     let is_current = !access.staleness.is_stale();
     let mut traffic = TrafficClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    // A node of an older release knows no sizes, and the list is of use without them.
+    // The list is of use without the sizes.
     let measured = traffic.list_topics(ListTopicTrafficRequest { include_internal, ..Default::default() }).await;
     let measured = measured.map(tonic::Response::into_inner).unwrap_or_default();
     let sizes: BTreeMap<&str, &TopicTraffic> =

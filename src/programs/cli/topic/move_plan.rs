@@ -1,20 +1,17 @@
 //! Lets a node plan the moves of `topic reassign`, and shows the plan or begins it.
 
 use crate::cells;
-use crate::cluster_access::{ClusterAccess, call_error, call_error_or_upgrade};
+use crate::cluster_access::{ClusterAccess, call_error};
 use crate::output::{self, Format, Table, list, or_dash};
 use crate::progress::StepProgress;
-use crate::reassignments::{alter, change};
 use anyhow::Context;
-use highwater_admin_api::moves::named_replicas;
 use highwater_proto::admin::{MovePlan, MoveTopicRequest};
 use highwater_text::amounts;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
 
 pub(crate) async fn show(access: &ClusterAccess, request: MoveTopicRequest, format: Format) -> anyhow::Result<()> {
     let topic = request.topic.clone();
-    let plan = access.moves().await?.describe_topic_plan(request).await.map_err(failure)?.into_inner();
+    let plan = access.moves().await?.describe_topic_plan(request).await.map_err(call_error)?.into_inner();
     if format == Format::Json {
         let moves = plan.moves.iter().map(|one| json!({"partition": one.partition, "from": one.from, "to": one.to}));
         let brokers =
@@ -42,16 +39,7 @@ pub(crate) async fn begin(
     format: Format,
 ) -> anyhow::Result<usize> {
     let names_brokers = request.replication_factor.is_none();
-    let mut stream = match access.moves().await?.move_topic(request.clone()).await {
-        // A node before 0.5.0 lacks the method, and refuses unknown methods to all but admins.
-        Err(status) if names_brokers && matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            let changes =
-                numbers.iter().map(|number| change(&request.topic, *number, named_replicas(request, *number)));
-            let altered = alter(&mut access.reassignments().await?, changes.collect()).await;
-            return altered.map(|()| numbers.len()).context("moves were refused; --status shows any that have begun");
-        }
-        response => response.map_err(failure)?.into_inner(),
-    };
+    let mut stream = access.moves().await?.move_topic(request.clone()).await.map_err(call_error)?.into_inner();
     let mut progress = StepProgress::new(format);
     let plan = loop {
         let report =
@@ -77,8 +65,4 @@ fn print_totals(plan: &MovePlan) -> anyhow::Result<()> {
     table.print()?;
     let bytes = plan.bytes.map_or("an unknown amount".into(), amounts::bytes);
     output::line(format!("the plan changes {} partitions, and copies {bytes}", plan.moves.len()))
-}
-
-fn failure(status: Status) -> anyhow::Error {
-    call_error_or_upgrade(status, "the node is too old to plan moves; name an upgraded one with --admin")
 }

@@ -134,17 +134,14 @@ pub(crate) fn add_verdicts(pods: &mut [Pod]) {
 fn ask(pods: &[Pod]) -> Option<BTreeMap<i32, StopVerdict>> {
     let mut in_order: Vec<&Pod> = pods.iter().collect();
     in_order.sort_by_key(|pod| (!pod.is_ready, pod.is_outdated));
-    let (mut without_page, mut failures) = (0, 0);
+    let mut failures = 0;
     for url in in_order.iter().filter_map(|pod| pod.admin_url.as_ref()) {
         let response = http::probe(&format!("{url}{}", page::PATH), PAGE_BYTES_MAX, PROBE_TIMEOUT);
         match response.map(|(status, body)| (status, page::read(&String::from_utf8_lossy(&body)))) {
             Ok((_, Some(verdicts))) => return Some(verdicts),
-            Ok((401 | 404, None)) => without_page += 1,
             _ if failures + 1 == FAILURES_MAX => return None,
             _ => failures += 1,
         }
     }
-    // Nodes before 0.5 lack the page. The hook before the upgrade has just checked them, and the first new pod tells
-    // for all others.
-    (without_page == pods.len() && pods.iter().all(|pod| pod.is_ready)).then(BTreeMap::new)
+    None
 }

@@ -6,7 +6,7 @@ use highwater_cli::doctor;
 use highwater_proto::admin::traffic_client::TrafficClient;
 use highwater_proto::admin::*;
 use std::time::Duration;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// A node answers within three seconds even if others are silent, so one that takes this long is paused or cut off.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,9 +59,6 @@ impl Source {
 
     async fn read_from(&mut self, channel: AdminChannel, query: &Query) -> anyhow::Result<Snapshot> {
         let snapshot = match tokio::time::timeout(READ_TIMEOUT, ask(channel.clone(), query)).await {
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                anyhow::bail!("the node is too old for `highwater top`; name an upgraded one with --admin")
-            }
             Ok(answer) => answer.map_err(call_error)?,
             Err(_) => anyhow::bail!("the node did not answer within {} s", READ_TIMEOUT.as_secs()),
         };

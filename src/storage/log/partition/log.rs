@@ -191,8 +191,7 @@ impl PartitionLog {
     pub fn allow_reserve(&mut self) {
         self.may_use_reserve = true;
     }
-    /// Lets the log's first flush go through the journal. Only a release that makes the segment's file again in a replay
-    /// may open the directory afterwards.
+    /// Lets the log's first flush go through the journal. A replay then makes the segment's file again.
     pub fn allow_journaled_first_flush(&mut self) {
         self.may_journal_first_flush = true;
     }

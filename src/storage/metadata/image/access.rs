@@ -31,7 +31,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Whether nothing was ever stored. The image then has the encoding and the hash that release 0.1 gives it.
+    /// Whether nothing was ever stored.
     pub fn is_unused(&self) -> bool {
         self.revision == 0
     }

@@ -119,7 +119,7 @@ pub(super) fn given_min_isr(value: &str) -> Option<usize> {
 
 /// Returns the number in force for a stored min.insync.replicas. If the value gives no number, three replicas or more
 /// need 2 in sync, and fewer need 1.
-pub fn min_isr(value: Option<&str>, replicas: usize) -> usize {
+pub(crate) fn min_isr(value: Option<&str>, replicas: usize) -> usize {
     value.and_then(given_min_isr).unwrap_or(if replicas >= 3 { 2 } else { 1 })
 }
 

@@ -1,33 +1,23 @@
-//! The bytes of an image, as a snapshot holds them. The first byte names the layout:
-//!
-//! | layout | holds | written |
-//! |---|---|---|
-//! | 1 | the core of the image, in bincode | below level 5, until users, ACLs or quotas are used |
-//! | 2 | also those | below level 5, until links or a bucket are used |
-//! | 3 | also those | below level 5 |
-//! | 4 | sections, each as number (4 bytes), length (4) and content | from level 5 on |
+//! The bytes of an image, as a snapshot holds them: the layout's number, and then sections. Each section is its number
+//! (4 bytes), its length (4) and its content. `old_formats` reads the layouts 1 to 3.
 //!
 //! Sections 1 to 4 are the bincode structs of the older layouts, which never change again. New state gets a further
 //! section in protobuf. An empty section is left out, so a release that adds one writes the same bytes until it is used.
 
-use super::notes::NOTES_AS_CONFIGS;
+use super::old_formats;
 use super::root::Image;
 use super::tiers::TierNotes;
-use crate::encoding::{CodecError, decode_from, digest, encode_into, encoded_size};
+use crate::encoding::{CodecError, digest, encode_into, encoded_size, read_exactly};
 use crate::history::History;
-use crate::levels::{Feature, Level};
 use crate::purges::Purges;
 use crate::raft::types::SNAPSHOT_BYTES_MAX;
 use crate::schemas::state::Schemas;
 use crate::sets::Sets;
 use prost::Message;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, Write};
 use std::sync::Arc;
 
-const WITH_ACCESS: u8 = 2;
-const WITH_MIRRORS_AND_TIERS: u8 = 3;
 const SECTIONS: u8 = 4;
 
 const CORE: u32 = 1;
@@ -66,63 +56,25 @@ pub(crate) fn check_size(bytes: u64) -> Result<(), CodecError> {
 
 /// Writes the bytes of an image in small pieces.
 pub(crate) fn write_image(image: &Image, into: &mut dyn Write) -> io::Result<()> {
-    if image.allows(Feature::Sections) {
-        into.write_all(&[SECTIONS])?;
-        write_sections(image, into)
-    } else if image.uses_mirrors_or_tiers() {
-        into.write_all(&[WITH_MIRRORS_AND_TIERS])?;
-        encode_into(&(image, &image.access, &image.mirrors, &image.tiers), into)
-    } else if !image.access.is_unused() {
-        into.write_all(&[WITH_ACCESS])?;
-        encode_into(&(image, &image.access), into)
-    } else {
-        // The version byte of the encoding stands for layout 1.
-        encode_into(image, into)
-    }
+    into.write_all(&[SECTIONS])?;
+    write_sections(image, into)
 }
 
 /// Reads an image of exactly `bytes`.
 pub(crate) fn read_image(from: &mut dyn BufRead, bytes: u64) -> Result<Image, CodecError> {
     check_size(bytes)?;
     let layout = from.fill_buf().map_err(malformed)?.first().copied();
-    let mut image = match layout {
-        Some(SECTIONS) if Level::newest().has(Feature::Sections) => {
-            from.consume(1);
-            return read_sections(from, bytes - 1);
-        }
-        Some(WITH_MIRRORS_AND_TIERS) => {
-            from.consume(1);
-            let (image, access, mirrors, tiers): (Image, _, _, _) = read_value(from, bytes - 1)?;
-            Image { access, mirrors, tiers, ..image }
-        }
-        Some(WITH_ACCESS) => {
-            from.consume(1);
-            let (image, access): (Image, _) = read_value(from, bytes - 1)?;
-            Image { access, ..image }
-        }
-        _ => read_value(from, bytes)?,
-    };
-    let notes = image.configs.of(&NOTES_AS_CONFIGS);
-    image.read_notes(notes.iter().map(|(name, value)| (name, Some(value))));
-    Ok(image)
+    if layout != Some(SECTIONS) {
+        return old_formats::read_image(layout, from, bytes);
+    }
+    from.consume(1);
+    read_sections(from, bytes - 1)
 }
 
 impl Image {
     /// A hash of the whole image, equal on every node at the same index. Costs O(image).
     pub fn hash(&self) -> u64 {
-        if self.allows(Feature::Sections) {
-            digest(&(self, &self.access, &self.mirrors, &self.tiers, protobuf_sections(self, Schemas::encode_outline)))
-        } else if self.uses_mirrors_or_tiers() {
-            digest(&(self, &self.access, &self.mirrors, &self.tiers))
-        } else if !self.access.is_unused() {
-            digest(&(self, &self.access))
-        } else {
-            digest(self)
-        }
-    }
-
-    fn uses_mirrors_or_tiers(&self) -> bool {
-        !self.mirrors.is_unused() || !self.tiers.is_unused()
+        digest(&(self, &self.access, &self.mirrors, &self.tiers, protobuf_sections(self, Schemas::encode_outline)))
     }
 }
 
@@ -176,12 +128,6 @@ fn write_head(number: u32, bytes: u64, into: &mut dyn Write) -> io::Result<()> {
     into.write_all([number, u32::try_from(bytes).unwrap_or(u32::MAX)].map(u32::to_be_bytes).as_flattened())
 }
 
-fn read_value<T: DeserializeOwned>(from: &mut dyn BufRead, bytes: u64) -> Result<T, CodecError> {
-    let mut content = Read::take(from, bytes);
-    let value = decode_from(&mut content, bytes)?;
-    if content.limit() == 0 { Ok(value) } else { Err(malformed("bytes are left over")) }
-}
-
 fn read_bytes(from: &mut dyn BufRead, bytes: u64) -> Result<Vec<u8>, CodecError> {
     let mut content = vec![0; bytes as usize];
     from.read_exact(&mut content).map(|()| content).map_err(malformed)
@@ -202,10 +148,10 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
             return Err(malformed("the sections are out of order"));
         }
         match number {
-            CORE => image = read_value(from, bytes)?,
-            ACCESS => image.access = read_value(from, bytes)?,
-            MIRRORS => image.mirrors = read_value(from, bytes)?,
-            TIERS => image.tiers = read_value(from, bytes)?,
+            CORE => image = read_exactly(from, bytes)?,
+            ACCESS => image.access = read_exactly(from, bytes)?,
+            MIRRORS => image.mirrors = read_exactly(from, bytes)?,
+            TIERS => image.tiers = read_exactly(from, bytes)?,
             NOTES => image.notes = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
             FLOWS => image.flows = Arc::new(Message::decode(&read_bytes(from, bytes)?[..]).map_err(malformed)?),
             RECOVERIES => {
@@ -229,35 +175,11 @@ fn read_sections(from: &mut dyn BufRead, mut bytes_left: u64) -> Result<Image, C
 mod tests {
     use super::*;
     use crate::command::Command;
-    use crate::levels::LEVEL_FEATURE;
+    use crate::levels::{LEVEL_FEATURE, Level};
     use highwater_ids::RaftIndex;
-    use highwater_proto::metadata::NotesChange;
-
-    fn hold(topic: &str) -> NotesChange {
-        NotesChange { marks_new_cluster: true, holds_until_ms: [(topic.to_string(), 7)].into(), apply_until_ms: None }
-    }
 
     fn at_level(image: &mut Image, level: i16) {
         image.apply(RaftIndex(image.index.0 + 1), &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level });
-    }
-
-    #[test]
-    fn the_notes_are_configs_below_level_5_and_a_section_from_then_on() {
-        let mut image = Image::default();
-        at_level(&mut image, 4);
-        image.apply(RaftIndex(2), &image.notes_command(hold("a")));
-        let late = image.notes_command(hold("b"));
-        let body = encode_image(&image).unwrap();
-        assert_eq!((body[0], image.configs.of(&NOTES_AS_CONFIGS).len()), (1, 3));
-        assert_eq!(decode_image(&body).unwrap(), image);
-
-        at_level(&mut image, 5);
-        image.apply(RaftIndex(4), &late);
-        image.apply(RaftIndex(5), &image.notes_command(hold("c")));
-        assert!(image.configs.overrides.is_empty() && image.notes.balances_by_default);
-        assert_eq!(Vec::from_iter(image.notes.holds_until_ms.keys()), ["a", "b", "c"]);
-        let body = encode_image(&image).unwrap();
-        assert_eq!((body[0], decode_image(&body).unwrap()), (SECTIONS, image));
     }
 
     #[test]

@@ -96,7 +96,7 @@ pub struct MirrorTopic {
     /// Leader epochs from here on are this cluster's own. Clients may bring lower ones from the source.
     pub epoch_floor: LeaderEpoch,
     /// A partition has other live keys than the source's, as when compaction there removed tombstones before they were
-    /// copied. Release 0.4 set this on a suspicion, without comparing the keys.
+    /// copied. In old metadata it may be only a suspicion; see `old_formats`.
     pub needs_new_copy: bool,
     /// When the link began to copy this topic.
     pub since_ms: i64,

@@ -27,11 +27,10 @@ const DETAILED_MAX: usize = 4;
 impl Image {
     /// Begins the history of `recovery`, whose topics name the leaders. `voters` are the node ids that voted before.
     ///
-    /// All brokers are fenced, and each partition waits for its chosen replica. The level rises to at least 5,
-    /// because no older release knows a recovered history.
+    /// All brokers are fenced, and each partition waits for its chosen replica. A cluster without a stored level gets the oldest.
     pub fn recover(&mut self, mut recovery: Recovery, voters: &BTreeSet<BrokerId>) {
         let index = RaftIndex(self.index.0.saturating_add(INDEX_JUMP));
-        let Level(level) = self.level().max(Level::RECOVERED_MIN);
+        let Level(level) = self.level();
         self.apply(index, &Command::FinalizeFeature { name: LEVEL_FEATURE.into(), level });
         recovery.index = index.0;
         self.brokers = std::mem::take(&mut self.brokers)

@@ -54,6 +54,8 @@ pub enum MembershipError {
 /// The reason why this node cannot take part in the quorum.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    #[error("{0}")]
+    Refused(String),
     #[error("cannot open the metadata folder: {0}")]
     Io(#[from] io::Error),
     #[error("cannot open the metadata log: {0}")]

@@ -63,7 +63,7 @@ impl Node {
             runtime.block_on(async move {
                 let free_space = FreeSpace::of(&dir);
                 let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
-                let (quorum, service) = Quorum::start_with(config, sync, silence).await.unwrap();
+                let (quorum, service) = Quorum::start_with(config, sync, silence, None).await.unwrap();
                 let listener = tokio::net::TcpListener::bind(address).await.unwrap();
                 let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
                 tokio::spawn(Server::builder().add_service(service.server()).serve_with_incoming(incoming));

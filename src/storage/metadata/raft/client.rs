@@ -7,10 +7,13 @@ use super::identity::ClusterIdentity;
 use super::log_reader::LogReader;
 use super::round_trips::RoundTrips;
 use super::types::*;
+use crate::levels::Level;
 use highwater_ids::RaftIndex;
 use highwater_platform::clock;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::tls::grpc::{ChannelLimits, ChannelPool};
+use highwater_proto::cluster::DescribeRequest;
+use highwater_proto::cluster::cluster_client::ClusterClient;
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_client::RaftClient;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -89,9 +92,8 @@ impl Transport {
         let call = async move { RaftClient::new(channel).ping(RaftMessage::default()).await };
         match tokio::time::timeout(PING_TIMEOUT, call).await {
             Ok(Err(status)) if status.code() == Code::Unavailable => self.small_lane.forget(&address),
-            Ok(Err(status)) if status.code() != Code::Unimplemented => {}
-            Ok(_) => self.round_trips.record(target, clock::now().saturating_duration_since(asked)),
-            Err(_) => {}
+            Ok(Ok(_)) => self.round_trips.record(target, clock::now().saturating_duration_since(asked)),
+            Ok(Err(_)) | Err(_) => {}
         }
     }
 }
@@ -130,6 +132,8 @@ pub(crate) enum CallError {
     Codec(#[from] CodecError),
     #[error("this node takes part in a recovery from a lost majority")]
     Frozen,
+    #[error("{0} runs a release that cannot read this cluster's snapshots; upgrade it")]
+    TooOld(String),
     #[error("{0}: {1}")]
     Status(String, Box<Status>),
 }
@@ -169,6 +173,18 @@ impl Caller {
             }
             answer
         })
+    }
+
+    /// Fails for a peer of a skipped release. Such a peer may purge its log before it finds that it cannot read a snapshot.
+    pub(super) async fn check_release(&self) -> Result<(), CallError> {
+        let address = || self.address.clone();
+        let channel = self.transport.small_lane.get(&self.address).map_err(|e| CallError::Address(address(), e))?;
+        match ClusterClient::new(channel).describe(DescribeRequest::default()).await {
+            Ok(answer) if Level::of_range(answer.get_ref().levels) < Level::OLDEST => Err(CallError::TooOld(address())),
+            // A peer that serves only Raft has no release.
+            Err(status) if status.code() != Code::Unimplemented => Err(CallError::Status(address(), Box::new(status))),
+            _ => Ok(()),
+        }
     }
 
     /// Whether no majority answers this leader. One that was just elected has heard nobody yet, which means nothing.

@@ -86,8 +86,7 @@ mod tests {
         Vote::new_committed(term, RaftNodeId::from(1))
     }
 
-    /// A leader of an older release gives up after 50 ms and sends the same entries again, for as long as the disk
-    /// hangs.
+    /// A leader may give up and send the same entries again, for as long as the disk hangs.
     #[tokio::test]
     async fn callers_that_gave_up_leave_no_queue() {
         let (gate, begun) = (Gate::default(), Arc::new(AtomicUsize::new(0)));

@@ -57,6 +57,8 @@ impl RaftNetwork<RaftTypes> for Peer {
             InstallSnapshotRequest { vote, meta: snapshot.meta.clone(), offset: 0, data: Vec::new(), done: false };
         let asked = tokio::time::timeout(option.hard_ttl(), self.install_snapshot(empty, option.clone())).await;
         asked.map_err(|late| Unreachable::new(&late))?.map_err(|error| Unreachable::new(&error))?;
+        let checked = tokio::time::timeout(option.hard_ttl(), self.caller.check_release()).await;
+        checked.map_err(|late| Unreachable::new(&late))?.map_err(|error| Unreachable::new(&error))?;
         // The follower gets no checksum.
         let stored = snapshot.snapshot.stored.clone();
         let checked = threads::spawn_blocking(move || stored.as_ref().map_or(Ok(()), check_body)).await;
@@ -93,10 +95,12 @@ type RpcError<E> = RPCError<RaftNodeId, RaftNode, E>;
 
 impl CallError {
     /// Translates the error for openraft, which waits before it tries an unreachable peer again. After anything else it
-    /// tries again at once.
+    /// tries again at once. A peer that cannot decode an entry will not learn that in a moment.
     fn into_rpc<E: std::error::Error>(self) -> RpcError<E> {
         match &self {
-            CallError::Status(_, status) if !matches!(status.code(), Code::Unavailable | Code::FailedPrecondition) => {
+            CallError::Status(_, status)
+                if !matches!(status.code(), Code::Unavailable | Code::FailedPrecondition | Code::InvalidArgument) =>
+            {
                 RPCError::Network(NetworkError::new(&self))
             }
             _ => RPCError::Unreachable(Unreachable::new(&self)),

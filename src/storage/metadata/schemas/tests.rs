@@ -69,7 +69,7 @@ fn a_schema_that_release_0_5_cannot_apply_or_read_waits_for_its_level() {
     let features = |changes: Vec<SchemasChange>| {
         Vec::from_iter(changes.iter().flat_map(|change| Intent::ChangeSchemas(change.encode_to_vec()).feature()))
     };
-    assert_eq!(features(large("a", 1, 250_000, 2 << 20)), [Feature::Schemas]);
+    assert_eq!(features(large("a", 1, 250_000, 2 << 20)), []);
     assert_eq!(features(large("a", 1, 9, (2 << 20) + 1)), [Feature::LargeSchemas]);
     assert_eq!(features(large("a", 1, 300_000, 0)), [Feature::LargeSchemas; 2]);
 }

@@ -5,7 +5,6 @@ use crate::clients::client::Client;
 use crate::clients::configs::ResourceType;
 use crate::cluster::Cluster;
 use crate::cluster::node::Port;
-use crate::machine::seam;
 use crate::plan::shape::{Configs, mostly_first};
 use crate::run::{Run, within};
 use crate::workloads::jobs::Rules;
@@ -25,8 +24,6 @@ pub const SCHEDULE: &str = "crossing.later";
 pub const DEAD_LETTERS: &str = "dlq.crossing";
 /// The time for one command or one wait, while no faults come or only short ones.
 pub const STEP_MAX: Duration = Duration::from_secs(90);
-/// The level of release 0.5, which is the first with schedules, order by key and schemas.
-const OLDER_LEVEL: u64 = 5;
 
 pub struct Crossing {
     pub run: Rc<Run>,
@@ -51,7 +48,6 @@ pub struct Features {
 }
 
 pub fn configure(configs: &mut Configs) {
-    seam::OLDER_LEVEL.set(OLDER_LEVEL);
     [tier::configure, queue::configure, schemas::configure].iter().for_each(|configure| configure(configs));
 }
 

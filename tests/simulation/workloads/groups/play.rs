@@ -135,9 +135,7 @@ async fn prepare(
 }
 
 fn seats(group: &Group, is_streams: bool, chance: &mut Random) -> Vec<Rc<Seat>> {
-    let is_older = group.run.cluster.nodes().iter().any(|node| node.runs_older.get());
-    // The older release has no static members of streams groups.
-    let (has_static_members, threads) = (chance.one_in(2) && !(is_streams && is_older), chance.between(1, 3) as usize);
+    let (has_static_members, threads) = (chance.one_in(2), chance.between(1, 3) as usize);
     Vec::from_iter((0..chance.between(2, if is_streams { 6 } else { 5 }) as usize).map(|number| {
         let instance = (has_static_members && !chance.one_in(3)).then(|| format!("instance-{number}"));
         let reader = history::Reader { name: format!("member-{number}"), ..Default::default() };

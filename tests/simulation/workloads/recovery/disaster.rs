@@ -75,7 +75,7 @@ impl Disaster {
                 node.die(*chance.choose(&[Death::Kill, Death::PowerCut]));
             }
         }
-        // An older release cannot recover, so the operator starts this one.
+        // The operator recovers with the newer release, which finalizes the upgrade.
         for node in self.survivors.iter().chain(&self.lost) {
             node.is_older.set(false);
         }

@@ -2,7 +2,6 @@
 
 use super::error::Cause;
 use highwater_ids::{BrokerEpoch, BrokerId};
-use highwater_metadata::levels::Feature;
 use highwater_metadata::quorum::Quorum;
 use highwater_platform::address::host_and_port;
 use highwater_platform::tls::connector::Connector;
@@ -52,9 +51,9 @@ impl Channels {
     }
 
     /// Returns a channel that connects when it is first used.
-    pub(crate) async fn get(&self, node: BrokerId, any_release: bool, is_pooled: bool) -> Result<Channel, Cause> {
+    pub(crate) async fn get(&self, node: BrokerId, is_pooled: bool) -> Result<Channel, Cause> {
         let unknown = || Cause::NoAddress(Status::not_found("the cluster has no such node"));
-        let known = self.address(node, any_release).ok_or_else(unknown)?;
+        let known = self.address(node).ok_or_else(unknown)?;
         let kept = self.open.lock().get(&node).filter(|(address, _)| is_pooled && *address == known).cloned();
         if let Some((_, channel)) = kept {
             return Ok(channel);
@@ -63,9 +62,6 @@ impl Channels {
             KnownAddress::Admin(address, _) => address.clone(),
             KnownAddress::Cluster(address) => (self.admin_address_of)(address.clone()).await.map_err(Cause::Failed)?,
         };
-        if address.is_empty() {
-            return Err(Cause::Failed(Status::unimplemented("")));
-        }
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| {
             Cause::NoAddress(Status::failed_precondition(format!("its admin address '{address}' is not host:port")))
         })?;
@@ -85,15 +81,10 @@ impl Channels {
         self.open.lock().remove(&node);
     }
 
-    fn address(&self, node: BrokerId, any_release: bool) -> Option<KnownAddress> {
+    fn address(&self, node: BrokerId) -> Option<KnownAddress> {
         if let Some(broker) = self.quorum.image().brokers.get(&node) {
-            let (admin, cluster) = (&broker.registration.admin_endpoint, &broker.registration.cluster_endpoint);
-            // The admin port of an older release would refuse the new methods, and audit each attempt. Its cluster port
-            // shows whether it runs.
-            return Some(match any_release || broker.registration.level().has(Feature::Traffic) {
-                true => KnownAddress::Admin(host_and_port(&admin.host, admin.port), broker.epoch),
-                false => KnownAddress::Cluster(host_and_port(&cluster.host, cluster.port)),
-            });
+            let admin = &broker.registration.admin_endpoint;
+            return Some(KnownAddress::Admin(host_and_port(&admin.host, admin.port), broker.epoch));
         }
         let member = self.quorum.status().members.into_iter().find(|member| member.node.node == node)?;
         Some(KnownAddress::Cluster(member.address))

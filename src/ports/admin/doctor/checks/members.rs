@@ -220,7 +220,6 @@ pub(crate) fn versions(facts: &Facts) -> Vec<Finding> {
             (NodeState::Examined(examined), _) => examined.facts.version.as_str(),
             _ if was_called_lost(facts, *id) => continue,
             (_, Some(broker)) => broker.registration.version.as_str(),
-            (NodeState::Older, None) => "a release before 0.3",
             (_, None) => continue,
         };
         by_version.entry(version).or_default().push(*id);
@@ -241,7 +240,7 @@ pub(crate) fn versions(facts: &Facts) -> Vec<Finding> {
     let versions = listed(by_version.iter().map(|(version, nodes)| format!("{version} on {}", named("node", nodes))));
     vec![
         Finding::new(Warning, format!("The nodes run different versions: {versions}."))
-            .because("New features wait until the upgrade is finalized. Nodes before 0.3 cannot be examined.")
+            .because("New features wait until the upgrade is finalized.")
             .mend("Finish the upgrade, one node at a time.")
             .run("highwater cluster upgrade status"),
     ]

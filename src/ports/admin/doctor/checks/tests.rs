@@ -70,14 +70,14 @@ fn add_broker(facts: &mut Facts, id: i32) {
         cluster_endpoint: endpoint.clone(),
         admin_endpoint: endpoint,
         rack: None,
-        version: "0.3.0".into(),
+        version: "0.5.0".into(),
     };
     let broker = Broker { registration, epoch: BrokerEpoch(1), fenced: false, shutting_down: false, draining: false };
     image(facts).brokers.insert(BrokerId(id), broker);
     let directory = DirectoryFacts { holds_logs: true, total_bytes: 1_000, free_bytes: 500, ..Default::default() };
     let node = NodeFacts {
         node: id,
-        version: "0.3.0".into(),
+        version: "0.5.0".into(),
         machine_id: id.to_string(),
         listeners: vec![Default::default()],
         directories: vec![directory],
@@ -147,11 +147,8 @@ fn dead_voters_are_a_warning_until_the_majority_is_gone() {
     let nodes = [("nodes", Warning, "Node 2 could not be examined: refused"), ("nodes", Warning, "Broker 3")];
     assert_finds(two_dead, &[("quorum", Critical, "without nodes 2 and 3"), nodes[0], nodes[1]]);
     assert_finds(|facts| facts.stale_ms = Some(5_000), &[("quorum", Critical, "although 3 of 3")]);
-    let older = |facts: &mut Facts| {
-        broker(facts, 3).registration.version = "0.2.0".into();
-        facts.nodes.insert(BrokerId(3), NodeState::Older);
-    };
-    assert_finds(older, &[("versions", Warning, "0.2.0 on node 3 and 0.3.0 on nodes 1 and 2")]);
+    let mixed = |facts: &mut Facts| node(facts).version = "0.6.0".into();
+    assert_finds(mixed, &[("versions", Warning, "and 0.6.0 on node ")]);
 }
 
 #[test]
@@ -274,7 +271,6 @@ fn missing_facts_never_make_a_healthy_verdict() {
         (response.verdict().name(), response.incomplete_checks.contains(&"replicas".to_string()))
     };
     assert_eq!(verdict(|_| {}), ("healthy", false));
-    assert_eq!(verdict(|facts| drop(facts.nodes.insert(BrokerId(3), NodeState::Older))), ("unknown", true));
     assert_eq!(verdict(|facts| drop(facts.nodes.insert(BrokerId(3), NodeState::Fenced))), ("degraded", false));
     assert_eq!(verdict(|facts| facts.report.as_mut().unwrap().committed = RaftIndex(9)), ("unknown", true));
     assert_eq!(verdict(|facts| facts.report = None), ("degraded", true));
@@ -319,21 +315,13 @@ fn a_node_without_a_quorum_gives_no_advice_on_balance_and_has_no_listener_dialle
 }
 
 #[test]
-fn a_broker_without_facts_is_sound_only_if_its_release_has_no_canary() {
-    let silent = || Some(NodeState::Silent { reason: "its disks did not respond".into() });
-    for (version, state, is_sound) in [
-        ("0.5.0", silent(), false),
-        ("0.5.0", Some(NodeState::Fenced), false),
-        ("0.5.0", Some(NodeState::Blocked), false),
-        ("0.5.0", None, false),
-        ("0.4.0", silent(), true),
-        ("0.2.0", Some(NodeState::Older), true),
-    ] {
+fn a_broker_without_facts_is_not_sound() {
+    let silent = NodeState::Silent { reason: "its disks did not respond".into() };
+    for state in [Some(silent), Some(NodeState::Fenced), Some(NodeState::Blocked), None] {
         let mut facts = healthy();
-        broker(&mut facts, 2).registration.version = version.into();
         facts.nodes.remove(&BrokerId(2));
         facts.nodes.extend(state.map(|state| (BrokerId(2), state)));
-        assert_eq!(examine(&facts).sound_brokers, if is_sound { vec![1, 2, 3] } else { vec![1, 3] }, "{version}");
+        assert_eq!(examine(&facts).sound_brokers, [1, 3]);
     }
 }
 

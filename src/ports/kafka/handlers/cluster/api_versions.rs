@@ -47,7 +47,7 @@ fn answer(version: i16, is_replica_listener: bool, request: &ApiVersionsRequest,
             .with_min_version(feature.min)
             .with_max_version(feature.max)
     });
-    let finalized = features::finalized(image).map(|feature| {
+    let finalized = features::SUPPORTED.iter().map(|feature| {
         FinalizedFeatureKey::default()
             .with_name(text(feature.name))
             .with_min_version_level(feature.finalized)
@@ -107,21 +107,6 @@ mod tests {
         assert_eq!((finalized.min_version_level, finalized.max_version_level), (30, 30));
         assert!(response.finalized_features_epoch >= 0);
         assert!(response.supported_features.iter().all(|feature| feature.min_version >= 1));
-    }
-
-    #[test]
-    fn transactions_are_finalized_once_every_broker_knows_them() {
-        let mut image = testing::image();
-        let level = |image: &Image| {
-            let features = answer(3, false, &request("java"), image).finalized_features;
-            features.iter().find(|feature| *feature.name == *"transaction.version").map(|it| it.max_version_level)
-        };
-        for id in image.brokers.clone().keys() {
-            image.brokers.get_mut(id).unwrap().registration.version = "0.1.0".into();
-            assert_eq!(level(&image), None);
-            image.brokers.get_mut(id).unwrap().registration.version = "0.2.0".into();
-        }
-        assert_eq!(level(&image), Some(2));
     }
 
     #[test]

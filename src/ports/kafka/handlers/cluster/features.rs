@@ -5,10 +5,7 @@
 //! level, which every node of this release serves, so no level can be raised or lowered.
 
 use highwater_metadata::group_change::GroupFeature;
-use highwater_metadata::image::Image;
-use highwater_metadata::levels;
 
-const TRANSACTIONS: &str = "transaction.version";
 const SHARE: &str = GroupFeature::Share.name();
 const STREAMS: &str = GroupFeature::Streams.name();
 
@@ -41,18 +38,8 @@ pub(crate) const SUPPORTED: &[Feature] = &[
     // KIP-1071.
     only(STREAMS, GroupFeature::Streams.level()),
     // KIP-890: a new epoch for each transaction, and partitions that are added by their first batch.
-    only(TRANSACTIONS, 2),
+    only("transaction.version", 2),
 ];
-
-/// Lists the features in force. A feature waits for the cluster's level.
-pub(crate) fn finalized(image: &Image) -> impl Iterator<Item = &'static Feature> {
-    SUPPORTED.iter().filter(|feature| match feature.name {
-        TRANSACTIONS => image.allows(levels::Feature::Transactions),
-        SHARE => image.allows(levels::Feature::ShareGroups),
-        STREAMS => image.allows(levels::Feature::StreamsGroups),
-        _ => true,
-    })
-}
 
 /// The reason why a feature keeps its level. The message is for the client's user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -298,7 +298,7 @@ mod tests {
     #[test]
     fn only_a_changed_value_needs_the_level_of_its_config() {
         let mut image = testing::image();
-        image.features.insert(LEVEL_FEATURE.to_string(), 4);
+        image.features.insert(LEVEL_FEATURE.to_string(), 5);
         let is_allowed = |kind, name, config: &str, value: &str| {
             let resource = resource(kind, name, &[(config, SET, Some(value))]);
             let change = change(&image, &BrokerConfigs::default(), BrokerId(1), &resource).unwrap();
@@ -308,7 +308,7 @@ mod tests {
         let (of_topics, of_groups) = (highwater_config::topic::definitions(), highwater_config::group::definitions());
         assert!(of_topics.iter().all(|config| is_allowed(TOPIC, "orders", config.name, config.default)));
         assert!(of_groups.iter().all(|config| is_allowed(GROUP, "g", config.name, config.default)));
-        assert!(!is_allowed(GROUP, "g", "highwater.share.order", "key"));
+        assert!(!is_allowed(TOPIC, "orders", "highwater.protected", "true"));
     }
 
     #[test]

@@ -4,7 +4,6 @@
 use super::deposed::unless_deposed;
 use crate::context::RequestContext;
 use crate::errors::{self, Code, ErrorReply};
-use highwater_metadata::levels::Feature;
 use highwater_metadata::share_state::partition_of;
 use highwater_metadata::share_state::redrive::epoch_of;
 use highwater_platform::clock;
@@ -17,7 +16,6 @@ const RANGES_MAX: usize = 32;
 /// The ACLs for the group and the topics have been checked.
 pub(super) async fn apply(context: &RequestContext, group: &str, request: RedriveRequest) -> Result<(), ErrorReply> {
     let (groups, image) = (&context.services.groups, context.services.quorum.image());
-    image.require(Feature::Jobs).map_err(|refusal| ErrorReply::new(Code::UnsupportedVersion, refusal.to_string()))?;
     let is_valid = |range: &LetterRange| {
         (0..range.end).contains(&range.start)
             && partition_of(&range.partition).is_some_and(|id| image.partition(id).is_some())

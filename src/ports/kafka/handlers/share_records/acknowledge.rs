@@ -28,7 +28,7 @@ async fn acknowledge(
     request: &ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, ErrorReply> {
     let (shares, quorum, epoch) = (&context.services.shares, &context.services.quorum, request.share_session_epoch);
-    let key = session_key(&quorum.image(), request.group_id.as_deref(), request.member_id.as_deref())?;
+    let key = session_key(request.group_id.as_deref(), request.member_id.as_deref())?;
     shares.advance_session(&key, epoch)?;
     let rules = shares.rules(&quorum.image(), &key.group);
     let acknowledging =

@@ -7,7 +7,6 @@ use crate::handlers::fetch::session::TopicKey;
 use crate::names::text;
 use highwater_ids::*;
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Feature;
 use highwater_share::error::{SessionError, ShareError};
 use highwater_share::sessions::SessionKey;
 use kafka_protocol::protocol::StrBytes;
@@ -17,10 +16,7 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Copies the ids, because the request's own strings keep its whole frame in memory.
-pub(crate) fn session_key(image: &Image, group: Option<&str>, member: Option<&str>) -> Result<SessionKey, ErrorReply> {
-    image
-        .require(Feature::ShareGroups)
-        .map_err(|refusal| ErrorReply::new(Code::UnsupportedVersion, refusal.to_string()))?;
+pub(crate) fn session_key(group: Option<&str>, member: Option<&str>) -> Result<SessionKey, ErrorReply> {
     let group = group.filter(|group| group.len() <= GROUP_ID_BYTES_MAX);
     let group = group.ok_or_else(|| invalid("the group id is missing or too long"))?;
     let member = member.filter(|member| (1..=MEMBER_ID_CHARS_MAX).contains(&member.chars().count()));

@@ -60,7 +60,7 @@ async fn fetch(
     held: &mut Lease,
 ) -> Result<ShareFetchResponse, ErrorReply> {
     let (services, began) = (&context.services, clock::now());
-    let key = session_key(&services.quorum.image(), request.group_id.as_deref(), request.member_id.as_deref())?;
+    let key = session_key(request.group_id.as_deref(), request.member_id.as_deref())?;
     let mut batches = by_partition(request);
     let named: Vec<TopicPartition> = batches.keys().copied().collect();
     batches.retain(|_, batches| !batches.is_empty());

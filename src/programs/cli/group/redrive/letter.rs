@@ -14,7 +14,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SourcePlace {
     pub topic: String,
-    /// `None` in a letter of Kafka or of release 0.4.
+    /// `None` in an old letter, and in one of Kafka.
     pub topic_id: Option<String>,
     pub partition: usize,
     pub offset: i64,

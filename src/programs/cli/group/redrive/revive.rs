@@ -255,7 +255,7 @@ fn records(count: u64) -> String {
 }
 
 async fn status_of(jobs: &mut Jobs, group: &str) -> anyhow::Result<Status> {
-    let missing = || format!("there is no share group '{group}', or its coordinator runs a release before 0.5");
+    let missing = || format!("there is no share group '{group}'");
     jobs.status().await?.with_context(missing)
 }
 

@@ -5,16 +5,15 @@
 
 use super::context::Context;
 use super::strays::{self, Stray, UNREPLAYED_SUFFIX};
-use super::{LogFolder, PARTITIONS, parse_name};
+use super::{LogFolder, parse_name};
 use crate::disk::journal::checkpointer::Checkpointer;
-use crate::disk::journal::file::FILE_NAMES;
 use crate::disk::journal::replay::{LogDirectories, Replay};
 use crate::error::FolderError;
 use crate::segment::tail;
 use highwater_ids::{Offset, TopicPartition};
 use highwater_platform::{clock, disk};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -115,11 +114,6 @@ impl LogFolder {
         renamed.map_err(|source| FolderError::Io { path, source })?;
         self.forget(id);
         Ok(Some(aside))
-    }
-
-    /// Whether the log directory at `path` has a journal, open or not.
-    pub fn has_journal(path: &Path) -> bool {
-        FILE_NAMES.iter().any(|name| disk::exists(&path.join(PARTITIONS).join(name)))
     }
 
     /// Lets small flushes use the journal from now on.

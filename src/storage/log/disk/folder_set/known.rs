@@ -68,7 +68,7 @@ pub fn forget_all(data_dir: &Path, folders: &[PathBuf]) -> io::Result<()> {
 /// The list in the data folder, as it is on the disk.
 pub(crate) struct KnownFolders {
     path: PathBuf,
-    /// `None` in a new data folder, and in one of version 0.1.0.
+    /// `None` in a new data folder, and in a very old one.
     pub list: Option<FolderList>,
 }
 

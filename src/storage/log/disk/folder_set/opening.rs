@@ -121,7 +121,7 @@ fn rank(folder: &LogFolder, id: TopicPartition, path: &Path) -> Result<(bool, bo
     Ok((end != (Offset::ZERO, 0), !folder.may_have_lost_writes(), end, !folder.is_replay_postponed()))
 }
 
-/// Returns the list for a data folder without one. Version 0.1.0 kept all replicas in the data folder, so they are
+/// Returns the list for a data folder without one. A very old one holds all replicas itself, so they are
 /// trusted. Nothing vouches for a replica that is not there.
 fn first_list(config: &FolderSetConfig) -> Result<FolderList, FolderError> {
     let path = absolute(&config.data_dir);

@@ -4,7 +4,7 @@
 //! ```text
 //! header, at 0      "HWJRNL01", lap (8), salt (8), CRC (4)
 //! frames, from 4096 salt (8), length (4), CRC of the entries (4), entries
-//! last block        the header again; release 0.2.0 neither writes nor reads it
+//! last block        the header again; an old file lacks it
 //! ```
 //!
 //! Each lap has a random salt. So neither a frame of an earlier lap nor a client's record in it passes for a frame of

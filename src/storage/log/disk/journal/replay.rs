@@ -127,7 +127,7 @@ impl Replay<'_> {
         Ok(incomplete)
     }
 
-    /// Whether a later run has used the logs without replaying the journal, as release 0.1.0 does.
+    /// Whether a later run has used the logs without replaying the journal; see `old_formats`.
     fn is_stale(&self, logs: &LogDirectories, after_clean_stop: bool) -> io::Result<bool> {
         if after_clean_stop {
             return Ok(!self.incomplete_segments(logs)?.is_empty());

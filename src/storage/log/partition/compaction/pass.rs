@@ -308,7 +308,7 @@ impl Pass {
         if let Some(offset) = self.survivors.oversized_batch {
             logging::info!(
                 folder = %self.log.folder.display(), %offset,
-                "release 0.2 may have skipped the large batch at this offset, so the log is compacted again from there"
+                "an earlier release may have skipped the large batch at this offset, so compaction begins again there"
             );
             let repeated = self.log.file()?.repeat(self.log.version.generation, offset..covered_end);
             return if self.log.written(repeated)? { Ok(None) } else { Err(CompactionError::Outdated) };

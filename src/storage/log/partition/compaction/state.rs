@@ -131,8 +131,7 @@ pub(crate) struct CompactionFile {
     generation: Mutex<u64>,
     /// The content of the file. Never locked while somebody waits for the disk, because followers' fetches read it.
     state: Mutex<CompactionState>,
-    /// `None` until a pass has searched the clean part for batches that release 0.2 skipped. It is not stored, because
-    /// that release may have run again before the log is opened the next time.
+    /// `None` until a pass has searched the clean part for skipped batches; see `old_formats`.
     repeat_until: Mutex<Option<Offset>>,
 }
 

@@ -3,6 +3,7 @@
 use super::aborted::AbortedBatches;
 use super::key_map::KeyMap;
 use super::state::WaitingTombstones;
+use crate::old_formats::SKIPPED_ABOVE_BYTES;
 use bytes::Bytes;
 use highwater_ids::{Offset, ProducerId};
 use highwater_records::batch::BatchHeader;
@@ -13,8 +14,6 @@ use std::collections::HashSet;
 
 /// Compaction reads a batch of any size, piece by piece. Only the leader limits how far a batch may expand.
 pub(crate) const ANY_SIZE: usize = usize::MAX;
-/// Release 0.2 skipped batches that expand beyond this size, and still counted their part of the log as clean.
-const SKIPPED_ABOVE_BYTES: usize = 64 << 20;
 
 /// The decision about one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +41,7 @@ pub(crate) struct Rules {
     pub tombstones_needed_from: Offset,
     /// Earlier passes have removed records only because of newer ones below this offset.
     pub compacted_end: Offset,
-    /// Below this offset, release 0.2 may have skipped a large batch.
+    /// Below this offset, a large batch may have been skipped; see `old_formats`.
     pub unverified_end: Offset,
 }
 
@@ -56,7 +55,7 @@ pub(crate) struct Survivors {
     /// The first batch whose records cannot be read. It may hold a value that some later tombstone deletes. Without the
     /// tombstone the value would come back.
     pub unreadable_batch: Option<Offset>,
-    /// The first batch that release 0.2 may have skipped. Its keys were not compared with the others, so it counts as
+    /// The first batch that may have been skipped. Its keys were not compared with the others, so it counts as
     /// unreadable in this pass. The log is dirty from there on.
     pub oversized_batch: Option<Offset>,
     /// The pass has left an older segment as it was, so it knows nothing of the values and transactions there.

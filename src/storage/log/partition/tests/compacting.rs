@@ -515,7 +515,7 @@ fn a_large_batch_that_an_older_release_skipped_brings_no_deleted_value_back() {
     log.append_as_leader(&large, LeaderEpoch(0), 0).unwrap();
     append(&mut log, &[("b", None)]);
     log.roll().unwrap();
-    // Release 0.2 left these records as they are, and called them clean.
+    // An old release left these records as they are, and called them clean.
     let skipped = CompactionState { clean_end: log.log_end(), ..CompactionState::default() };
     assert!(log.compaction.raise(log.generation(), skipped).unwrap());
     append(&mut log, &[("c", Some("1"))]);

@@ -2,8 +2,9 @@
 //! cut by removing that file.
 
 use crate::config::WritePath;
-use crate::disk::folder::LogFolder;
 use crate::disk::folder::shared_sync::SHARING_LOGS_MIN;
+use crate::disk::folder::{LogFolder, PARTITIONS};
+use crate::disk::journal::file::FILE_NAMES;
 use crate::partition::log::PartitionLog;
 use crate::testing::{Batch, config, flush, valid};
 use highwater_ids::*;
@@ -110,7 +111,7 @@ fn many_new_logs_need_no_open_file_of_the_journal() {
             logs.into_iter().for_each(cut_power);
         }
         drop(folder);
-        assert_eq!(LogFolder::has_journal(data.path()), !stops);
+        assert_eq!(FILE_NAMES.iter().any(|name| disk::exists(&data.path().join(PARTITIONS).join(name))), !stops);
         assert_eq!([0, 255].map(|partition| recovered(&data, partition)), [(1, false); 2]);
     }
 }

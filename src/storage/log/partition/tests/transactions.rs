@@ -179,7 +179,7 @@ fn only_aborts_cost_files_and_those_go_with_their_records() {
     let data = tempfile::tempdir().unwrap();
     let (mut log, _folder) = start(data.path(), false);
     log.append_as_leader(&valid(Batch::at(0).producer(9, 0, 0).bytes()), LeaderEpoch(0), 0).unwrap();
-    assert_eq!(encode(&log.producers)[0], 1, "without transactions, snapshots have the format of 0.1.0");
+    assert_eq!(encode(&log.producers)[0], 1, "without transactions, snapshots have the first format");
     end_transactions(&mut log, 1, Outcome::Commit, 10);
     assert!(log.producers.aborted.is_none() && index_files(&log).is_empty());
 

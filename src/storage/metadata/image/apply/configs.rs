@@ -5,7 +5,7 @@ use super::transition::Decision;
 use crate::command::*;
 use crate::event::Event;
 use crate::image::configs::CLIENT_METRICS_FEATURE;
-use crate::image::notes::NOTES_AS_CONFIGS;
+use crate::image::old_formats::{LEVEL_5, NOTES_AS_CONFIGS};
 use crate::image::topics::Topic;
 use crate::levels::{Feature, LEVEL_FEATURE, Level};
 use highwater_config::topic::{DURABILITY, MIN_INSYNC_REPLICAS};
@@ -26,7 +26,7 @@ impl Change<'_> {
         if change.resource == NOTES_AS_CONFIGS {
             self.image.read_notes(change.set.iter().map(|(name, value)| (name, value.as_ref())));
             // The command may have been made just before the level rose.
-            if self.image.allows(Feature::Sections) {
+            if !self.image.is_below_level_5() {
                 return Ok(());
             }
         }
@@ -123,11 +123,10 @@ impl Change<'_> {
 
     pub(super) fn finalize_feature(&mut self, name: &str, level: i16) -> Answer {
         if name == LEVEL_FEATURE {
-            // Releases that know no levels would store a lower one. They have left the cluster by then.
-            if self.image.allows(Feature::Sections) && Level(level) <= self.image.level() {
+            if !self.image.is_below_level_5() && Level(level) <= self.image.level() {
                 return Answer::Done;
             }
-            if Level(level).has(Feature::Sections) {
+            if Level(level) >= LEVEL_5 {
                 self.image.configs.overrides.remove(&NOTES_AS_CONFIGS);
             }
             if Level(level).has(Feature::Forks) {

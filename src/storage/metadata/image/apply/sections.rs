@@ -1,4 +1,4 @@
-//! The commands from feature level 5 on, which change the protobuf sections of the image.
+//! The commands that change the protobuf sections of the image.
 
 use super::Change;
 use crate::command::{Answer, MetadataError};

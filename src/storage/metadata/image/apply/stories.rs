@@ -279,7 +279,7 @@ fn replicas_that_are_away_at_the_creation_are_eligible_below_the_minimum() {
     // The others can commit records without the replicas that are away.
     created(5, &[1], "2").expects("leader 2 · isr 2 3 · elr - · epochs 0/0");
     created(5, &[1, 3], "1").expects("leader 2 · isr 2 · elr - · epochs 0/0");
-    // Release 0.4 must get the same image.
+    // An old log must give the image that it gave before.
     created(4, &[1, 3], "2").expects("leader 2 · isr 2 · elr - · epochs 0/0");
 
     // An empty replica would give out the offsets of a restored partition again, once tiering is turned off.

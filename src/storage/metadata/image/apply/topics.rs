@@ -137,8 +137,9 @@ impl Change<'_> {
     fn first_elr(&self, id: TopicPartition, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
         let is_below_minimum = isr.len() < self.image.effective_min_isr(topic, replicas.len());
         let is_empty = self.image.tiers.partitions.get(&id).is_none_or(|tiered| tiered.covered_end() == Offset::ZERO);
-        let feature = if is_empty { Feature::EligibleFromCreation } else { Feature::EligibleFromRestore };
-        if is_below_minimum && self.image.allows(feature) {
+        let is_eligible =
+            if is_empty { !self.image.is_below_level_5() } else { self.image.allows(Feature::EligibleFromRestore) };
+        if is_below_minimum && is_eligible {
             replicas.iter().copied().filter(|b| !isr.contains(b)).collect()
         } else {
             Vec::new()

@@ -11,7 +11,7 @@ use highwater_metadata::access::quota::QuotaEntity;
 use highwater_metadata::command::ConfigResource;
 use highwater_metadata::group_partition::is_internal;
 use highwater_metadata::image::Image;
-use highwater_metadata::image::notes::NOTES_AS_CONFIGS;
+use highwater_metadata::image::old_formats::NOTES_AS_CONFIGS;
 use highwater_metadata::image::tiers::TieredPartition;
 use highwater_metadata::image::topics::Topic;
 use serde::{Deserialize, Serialize};
