@@ -192,7 +192,7 @@ impl Keeper {
     /// Returns the facts of the image after whose change a failed round may succeed.
     fn conditions(&self) -> impl PartialEq + Send + Sync + use<> {
         let image = self.quorum.image();
-        let brokers = (ownership::check_level(&image).is_ok(), ownership::newest_registration(&image));
+        let brokers = (ownership::check_brokers(&image).is_ok(), ownership::newest_registration(&image));
         (image.tiers.bucket.ownership, image.tiers.bucket.bucket_id, image.tiers.bucket.inherited_checkpoint, brokers)
     }
 

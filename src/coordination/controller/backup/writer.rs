@@ -70,7 +70,7 @@ impl Writer {
 
     /// Brings the bucket up to date, which costs one listing if nothing has changed. Returns the checkpoints.
     pub(crate) async fn update(&mut self, is_forced: bool) -> Result<Vec<Listed>, KeeperError> {
-        ownership::check_level(&self.quorum.image())?;
+        ownership::check_brokers(&self.quorum.image())?;
         match self.quorum.image().tiers.bucket.ownership {
             Ownership::Restoring => return Err(BucketError::of_restore(&self.quorum.image()).into()),
             Ownership::Lost { to } => return Err(BucketError::lost(&self.quorum.image(), to).into()),

@@ -148,7 +148,6 @@ pub(crate) async fn run(
 /// Checks that this cluster can create the one topic of `contents`.
 async fn check(cluster: &TierCluster, contents: &Contents, replicas_max: usize) -> Result<(), Status> {
     let (image, topic) = (cluster.parts.image(), &contents.topics[0]);
-    image.require(Feature::TopicRestore).map_err(refused)?;
     let not_owner =
         |status: Status| format!("only the bucket's owner can restore a single topic: {}", status.message());
     cluster.until_writable().await.map_err(not_owner).map_err(refused)?;

@@ -12,7 +12,6 @@ use highwater_metadata::command::{ConfigChange, ConfigResource};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::topics::Topic;
 use highwater_metadata::intent::Intent;
-use highwater_metadata::levels::Feature;
 use highwater_proto::admin::{DescribeCopiesRequest, DisableTierRequest, DisableTierResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -59,7 +58,6 @@ pub(crate) async fn run(
             if has_asked {
                 return Err(refused(format!("{DOWNLOAD} was unset meanwhile, so topic {name} stays tiered")));
             }
-            check_level(&image)?;
             configure(&cluster, &name, &[(DOWNLOAD.name(), Some("true"))]).await?;
         }
         has_asked = true;
@@ -73,10 +71,6 @@ pub(crate) async fn run(
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
-
-fn check_level(image: &Image) -> Result<(), Status> {
-    image.require(Feature::TierDownload).map_err(refused)
 }
 
 /// Asks each replica whether its log begins at the partition's log start.

@@ -10,7 +10,6 @@ use highwater_ids::TopicPartition;
 use highwater_metadata::bucket_change::BucketChange;
 use highwater_metadata::image::Image;
 use highwater_metadata::image::tiers::TieredPartition;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::schemas::edits::in_changes;
 use highwater_metadata::schemas::state::id_after_loss;
 use highwater_platform::bucket::BucketClient;
@@ -41,7 +40,7 @@ pub(crate) async fn run(cluster: TierCluster, request: TakeBucketRequest) -> Res
     if let Some(header) = found.other_writer {
         (outlook.other_writer, outlook.is_stale) = (header.owner.to_string(), header.owner == image.cluster_id);
         if let Some((_, theirs)) = storage::newest(bucket, &found.listing).await.map_err(refused)? {
-            their_schema_id = theirs.supplement.next_schema_id.filter(|_| image.allows(Feature::Schemas));
+            their_schema_id = theirs.supplement.next_schema_id;
             outlook.discarded = discarded(bucket.client(), &image, &theirs.contents).await.map_err(refused)?;
         }
     }

@@ -82,7 +82,7 @@ impl Draft {
             lacks_offsets,
             restored_from: None,
             schemas,
-            next_schema_id: image.allows(Feature::Schemas).then(|| image.schemas.id_above_all()),
+            next_schema_id: Some(image.schemas.id_above_all()),
             untiered_ends: chosen.untiered_ends.filter(|_| image.allows(Feature::Hold)),
             mirrors: (image.allows(Feature::Hold) && !image.mirrors.is_unused()).then(|| image.mirrors.clone()),
             forks: image.history.closed_forks().collect(),

@@ -11,7 +11,6 @@ use futures::StreamExt;
 use highwater_ids::{BrokerEpoch, ClusterId};
 use highwater_metadata::image::Image;
 use highwater_metadata::image::bucket::Ownership;
-use highwater_metadata::levels::Feature;
 use uuid::Uuid;
 
 /// The next step of a controller that does not know the newest checkpoint as its own.
@@ -58,11 +57,11 @@ pub(crate) fn may_follow(image: &Image, number: u64, header: &Header) -> bool {
 }
 
 /// Checks that the cluster may use a bucket yet.
-pub fn check_level(image: &Image) -> Result<(), KeeperError> {
+pub fn check_brokers(image: &Image) -> Result<(), KeeperError> {
     if image.brokers.is_empty() {
         return Err(KeeperError::Waiting("no broker has registered".to_string()));
     }
-    image.require(Feature::Tiering).map_err(|refusal| KeeperError::Waiting(refusal.to_string()))
+    Ok(())
 }
 
 /// Checks that a bucket under a new URL has all records. In a bucket that has stayed in its place, a lost object must

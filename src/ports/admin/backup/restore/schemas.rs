@@ -4,7 +4,6 @@ use crate::context::errors;
 use crate::context::progress::{Progress, refused};
 use crate::tier::cluster::TierCluster;
 use highwater_metadata::image::Image;
-use highwater_metadata::levels::Feature;
 use highwater_metadata::schemas::edits::in_changes;
 use highwater_metadata::schemas::state::Schemas;
 use highwater_proto::admin::{RestoreRequest, RestoreResponse};
@@ -69,7 +68,6 @@ impl SavedSchemas {
         if self.state.is_empty() {
             return Ok(());
         }
-        image.require(Feature::Schemas).map_err(refused)?;
         let (mut own, saved) = (Schemas::clone(&image.schemas), self.state.clone());
         let tried = storage::off_thread(move || Ok(saved.as_edits().iter().try_for_each(|edit| own.edit(edit)))).await;
         tried.map_err(refused)?.map_err(|conflict| {
@@ -85,7 +83,7 @@ impl SavedSchemas {
         cluster: &TierCluster,
         progress: &Progress<RestoreResponse>,
     ) -> Result<(), Status> {
-        if self.state.next_id_min == 0 || !cluster.parts.image().allows(Feature::Schemas) {
+        if self.state.next_id_min == 0 {
             return Ok(());
         }
         let saved = self.state.clone();
