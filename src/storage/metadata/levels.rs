@@ -98,7 +98,7 @@ impl Level {
     /// The oldest level at which this release runs. Its first controller raises a lower one.
     pub const OLDEST: Level = RELEASES[0].0;
     /// Stands for the levels of all releases that cannot run beside this one.
-    pub const TOO_OLD: Level = Level(Level::OLDEST.0 - 1);
+    const TOO_OLD: Level = Level(Level::OLDEST.0 - 1);
 
     /// Returns the newest level of this release. A simulated node may play an older one.
     pub fn newest() -> Level {
