@@ -30,6 +30,8 @@ enum Form {
 ///
 /// The salt is drawn after the token was issued. So nobody can choose a name that matches, and the chance of a match between
 /// 1,000 groups and 20,000 other names is below one in ten million.
+///
+/// A list of only the groups that ACLs name would send everybody to the issuer whenever an ACL names a new group.
 struct Fingerprints {
     salt: [u8; 16],
     /// Sorted.

@@ -140,6 +140,9 @@ impl Session {
     }
 
     /// Tells whether the session still holds. Ask again for each step of a long request.
+    ///
+    /// A sign-out stores its Raft index, and a session the index at which it began. Unlike a counter, such an entry can
+    /// be forgotten after a while.
     pub fn check(&self, rules: &LoginRules, image: &Image) -> Result<(), SessionEnd> {
         let (facts, user) = (&self.facts, &self.identity.principal.name);
         let is_current = match facts.origin {

@@ -1,4 +1,7 @@
 //! The topics that a node's configuration declares: tables `[topics.NAME]`, or the short list `topics`.
+//!
+//! To spread the replicas, a node waits up to 10 seconds for three brokers before it creates the topics, unless it is
+//! the only controller.
 
 use super::definition::{ConfigError, items, unknown};
 use super::findings::Findings;

@@ -2,6 +2,9 @@
 //!
 //! The rules are those of `java.util.Properties.load`. In addition a byte-order mark is skipped, and a file that is
 //! valid UTF-8 is read as UTF-8.
+//!
+//! A PLAIN user from a node's file may log in with the UTF-8 or the garbled spelling, but ACLs must spell the name as
+//! the file does. Apache Kafka expects only the garbled form, so a client file for it needs `\u` escapes.
 
 /// One setting of a file. It has no `Debug`, because the value may be a secret.
 #[derive(Clone, PartialEq, Eq)]

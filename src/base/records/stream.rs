@@ -92,6 +92,8 @@ impl<'a> RecordStream<'a> {
     }
 
     /// Returns the current record. After [`RecordError::TooLargeForNode`] the later records can still be read.
+    ///
+    /// Only a node with less than half the memory of the leader that accepted the record can get that error.
     pub fn record(&mut self) -> Result<Record<'_>, RecordError> {
         let place = self.current.expect("the stream stands at a record");
         if let Some(lease) = &mut self.lease {

@@ -51,6 +51,8 @@ enum NoRoom {
 
 impl Capacity {
     /// Reserves room for a command until the result is dropped.
+    ///
+    /// A member that has never told this controller its limits does not count.
     pub(crate) async fn admit(
         &self,
         quorum: &Quorum,

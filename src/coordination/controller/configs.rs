@@ -1,4 +1,8 @@
 //! Checks changes of dynamic configs: which names may be set on which resource, and to which values.
+//!
+//! A client may set a resource's described configs again, and the usual checks then apply to the whole request. So it
+//! is refused if an inherited value conflicts with another, such as a local retention above the retention. An unchanged
+//! value stays inherited only if its config waits for a feature level.
 
 use super::client_metrics::check_subscription;
 use super::plan::{Item, PARTITIONS_PER_COMMAND_MAX, Packer, Plan};

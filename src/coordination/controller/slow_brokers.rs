@@ -52,6 +52,8 @@ impl SlowBrokers {
     }
 
     /// Takes over the verdicts that a broker has heard from the last controller.
+    ///
+    /// The relapses of brokers that are well at that moment are forgotten.
     pub(crate) fn take_over(&mut self, heard: &[SlowBroker], image: &Image, now: Instant) {
         for slow in heard.iter().filter(|slow| is_current(image, slow.broker, slow.epoch)) {
             let is_new = !self.verdicts.contains_key(&slow.broker) && !self.ended.contains_key(&slow.broker);

@@ -1,6 +1,9 @@
 //! Takes over the mark of lost progress from a backup, or from the source of a link (docs/internals/history.md).
 //!
 //! Those bring only stored progress. Without its mark, a group that has lost its progress would look like a new one.
+//!
+//! A link reads the marks from a tagged field of ListGroups, and a checkpoint lists them until a week after a group has
+//! gone on.
 
 use crate::coordinator::Coordinator;
 use crate::error::GroupError;

@@ -9,6 +9,13 @@
 //! Every view takes its numbers from here. A lag that cannot be known is `None`, and a total counts such partitions.
 //!
 //! The timestamp of a record never changes, so it is asked for again only after a commit or a change of the log.
+//!
+//! A partition without a commit counts only if the group has an assignment or an offset in that topic. A group that
+//! never had members counts only its partitions with offsets. If the log starts above the commit, the lag counts from
+//! the log start.
+//!
+//! An age comes from the record's batch, so it can be too high, but never too low. Markers count in the lag in records,
+//! as in Kafka's tools.
 
 use super::log_ends::{LogEnds, Question};
 use highwater_ids::*;

@@ -2,6 +2,9 @@
 //!
 //! A missing offset or share state of such a group does not mean "never read", so the group begins at the oldest record.
 //! The image marks the groups at a fork. The coordinator adds those for which it has skipped damaged records.
+//!
+//! The mark covers all topics, even one that the group has never read. To know a group's topics, each first commit
+//! would have to go through Raft.
 
 use super::handle::GroupHandle;
 use super::offsets_partition::OffsetsPartition;

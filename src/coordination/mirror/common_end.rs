@@ -2,6 +2,9 @@
 //!
 //! Seals and forks give a *presumed* end. It says where to read first, and it decides where retention or compaction has
 //! left nothing to compare. Batches that both logs still have overrule it, in both directions.
+//!
+//! A restored site does not know that its topics were copies, so each must still have a batch in common with the other
+//! site.
 
 use crate::memory;
 use crate::source::client::Source;

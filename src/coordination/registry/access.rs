@@ -1,5 +1,8 @@
 //! Decides what a caller may do. The subjects `T-key` and `T-value` follow the ACLs of topic T, so a topic's clients
 //! need no new ones. Other subjects have their own resource type.
+//!
+//! Once the brokers no longer copy a topic's records, the readers of the copies may read only the ids that were given
+//! out until then.
 
 use super::content::Reference;
 use super::deletion;

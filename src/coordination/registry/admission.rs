@@ -2,6 +2,9 @@
 //!
 //! A copied registry may hold schemas that break these rules. Their subjects must be able to evolve, so a rule does not
 //! refuse what the subject has already.
+//!
+//! After a copied Avro default that does not fit its field, later versions may have further such defaults of the same
+//! JSON type. After an invalid name they may keep that name, but get no other invalid one.
 
 use super::content::Content;
 use super::error::{ErrorKind, Outcome, RegistryError};

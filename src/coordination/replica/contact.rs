@@ -109,6 +109,9 @@ impl Contacts {
     /// Returns the brokers that are fenced in `image` and are still to be listed to this client. `image` may be newer
     /// than the last one that the reconciler has shown. The reason for a fence is then learned when the reconciler
     /// shows `image`.
+    ///
+    /// A connection counts as a producer's only after Produce or InitProducerId came on it. A broker that has missed
+    /// the fence's event lists the fenced broker to producers too.
     pub(crate) fn lately_fenced(&self, image: &Image, to_producer: bool, now: Instant) -> BTreeSet<BrokerId> {
         self.show(image, &BTreeSet::new(), now);
         let seen = self.seen.lock();

@@ -1,5 +1,7 @@
 //! The task that moves replicas between this node's log folders. The moves take turns on one thread, and share the rate
 //! `replica.alter.log.dirs.io.max.bytes.per.second`.
+//!
+//! If the target directory fails or fills, the replica stays where it was, and the node logs why.
 
 use super::partition::Partition;
 use super::registry::PartitionRegistry;

@@ -1,4 +1,7 @@
 //! The time of day that most brokers agree on. One clock that jumps a month ahead would otherwise release every record.
+//!
+//! Of two clocks the earlier counts, so a slow clock delays records while only two brokers run. The limit on delays and
+//! the timestamps of `LogAppendTime` go by the leader's own clock.
 
 use highwater_ids::BrokerId;
 use highwater_metadata::quorum::Quorum;

@@ -11,6 +11,10 @@
 //!
 //! The steps and the index are control records in the partition's log. So replication, truncation, repair, the bucket
 //! and links treat them like the records that they are about, and followers need to know nothing.
+//!
+//! Records with equal due times arrive in the order in which they were sent. Only a record that is already due when it
+//! is written, or when a transaction stops holding it back, may arrive after later ones. A delivered record gets the
+//! time of its delivery as its timestamp.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests stand outside the platform seam"))]
 

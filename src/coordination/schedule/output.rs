@@ -5,6 +5,10 @@
 //!
 //! The leader takes a *mark* every few seconds, and judges it later. No upload is needed if neither topic uploads. A
 //! checkpoint is taken from one image, so if it has the schedule's new log start, it has the target's upload too.
+//!
+//! If the target is changed while the old one is failing, the last batch may reach both. A recreated target gets only
+//! the pending records. In a link's copy, the week for a target without uploads begins again with each leader, so
+//! frequent changes of leader can keep all delivered records.
 
 use highwater_client::inter_broker::Peers;
 use highwater_config::node::NodeConfig;

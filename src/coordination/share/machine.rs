@@ -15,6 +15,9 @@
 //!
 //! In a group with a back-off or with order, the limit of locks counts only acquired and archiving records.
 //! `highwater.share.deferred.max` limits the others.
+//!
+//! A changed back-off applies only to later failures. A new leader keeps the due times of deferred records, so their
+//! waits change by at most the difference between the two leaders' clocks.
 
 pub(crate) mod dead;
 mod order;

@@ -1,6 +1,8 @@
 //! Remembers where letters and the copies of a redrive have landed, for as long as their target may lose them. Pure.
 //!
 //! Until a receipt is dropped, a checkpoint gets a start below its record (`group/offsets/export.rs`).
+//!
+//! A copy that is repeated for a lost record is not checked against the topic's schemas.
 
 use highwater_ids::{LeaderEpoch, Offset, TopicPartition};
 use highwater_metadata::history::Position;

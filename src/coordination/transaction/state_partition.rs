@@ -263,6 +263,9 @@ impl StatePartition {
     }
 
     /// Checks that the node has memory for `bytes` more. Ids that are no longer active expire to make room.
+    ///
+    /// Under a shortage, new ids are refused first, then first transactions, then further transactions, and last
+    /// further partitions. A commit or an abort is never refused.
     fn admit(&self, table: &mut Table, wanted: &str, bytes: usize, claim: Claim) -> Result<(), TransactionError> {
         for _ in 0..EXPIRED_AT_ONCE {
             if self.environment.has_room(bytes, claim) {

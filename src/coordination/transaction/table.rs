@@ -126,6 +126,9 @@ impl Table {
 
     /// Dates the loaded transactions. Only the wall clock tells how long they were open under earlier coordinators. A
     /// start in the future counts as now, so a clock that was ahead cannot keep a transaction open.
+    ///
+    /// A clock that is ahead of the former coordinator's aborts them early by the difference. From here on, timeouts
+    /// run on the monotonic clock.
     pub(crate) fn date_loaded(&mut self, now_ms: i64, monotonic_ms: i64) {
         for entry in self.entries.values_mut() {
             entry.opened_ms = monotonic_ms.saturating_sub(now_ms.saturating_sub(entry.transaction.start_ms).max(0));

@@ -50,6 +50,8 @@ impl Subscriptions {
 
     /// Returns all metrics of the matching subscriptions, and their shortest interval. As in Kafka, that is never
     /// longer than the default.
+    ///
+    /// The subscription's id depends only on the client and its terms, so the client may turn to any broker.
     pub(crate) fn terms(&self, client: &Client) -> Terms {
         let values = client.selected();
         let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL.default());

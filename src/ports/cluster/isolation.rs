@@ -8,6 +8,8 @@
 //!                                      ├→ the silent ones could go on alone ─→ closed for some seconds, again and again
 //!                                      └→ neither ─→ open
 //! ```
+//!
+//! The safety of `acks=all` does not rest on this, because a deposed leader completes no such request.
 
 use super::node::ClusterMember;
 use futures::future::join_all;

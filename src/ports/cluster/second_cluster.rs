@@ -29,6 +29,8 @@ fn formed_at_ms(ClusterId(id): ClusterId) -> Option<i64> {
 }
 
 /// Tells whether the image's cluster must stop, now that the cluster `other` misses a member in the place of this node.
+///
+/// Both sides compare the same two ids, so at most one of them stops. An id without a time counts as the oldest.
 pub(crate) fn gives_way(image: &Image, other: ClusterId, now_ms: i64) -> bool {
     let bucket = &image.tiers.bucket;
     let is_restored = bucket.inherited_checkpoint > 0 || bucket.ownership == Ownership::Restoring;

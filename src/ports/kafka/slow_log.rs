@@ -1,4 +1,7 @@
 //! Logs requests that took too long, with their client, their partition and their longest stage.
+//!
+//! A produce names the partition that it waited for last, or the last one that its connection wrote to if it was
+//! abandoned. A fetch names the partition that returned the most bytes. `left_out` counts the lines that were skipped.
 
 use highwater_config::general::SLOW_REQUEST_MS;
 use highwater_config::node::NodeConfig;

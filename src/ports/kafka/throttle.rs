@@ -4,6 +4,9 @@
 //! request ─→ handler ─→ charge bytes and time ─┬→ the answer goes out at once, with the throttle time
 //!                                              └→ the connection begins no request for that time
 //! ```
+//!
+//! Request time includes decompression. It leaves out waiting, TLS, reads from the disk, and the background work of
+//! coordinators.
 
 use super::context::{RequestContext, Services};
 use super::outcome::{CloseReason, Outcome, Started};

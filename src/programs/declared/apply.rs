@@ -1,4 +1,7 @@
 //! `highwater apply`.
+//!
+//! A set gains its members before the first change, but a new topic only after its creation. If the command is killed
+//! in between, the next run that declares the topic adds it.
 
 use crate::calls::{Calls, SetRun};
 use crate::declaration::{Declaration, Owner};

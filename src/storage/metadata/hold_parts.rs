@@ -1,4 +1,7 @@
 //! The parts of the hold on deletions, and their stored form. `image/hold.rs` looks them up.
+//!
+//! The hold names topics, because new topics need none, and a full disk needs a partial release. An offset for each
+//! partition would free nothing, because retention deletes the oldest records first.
 
 use highwater_ids::TopicId;
 use highwater_proto::metadata::hold_entry::Part;

@@ -224,7 +224,7 @@ pub struct TopicOutcome {
     pub replication_factor: i16,
 }
 
-/// The reason why the controller refused one item. `kafka/errors.rs` translates it to Kafka's codes, `admin_context/errors.rs`
+/// The reason why the controller refused one item. `kafka/errors.rs` translates it to Kafka's codes, `admin/context/errors.rs`
 /// to those of gRPC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum IntentError {

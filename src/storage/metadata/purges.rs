@@ -1,4 +1,6 @@
 //! The purges of each partition, from feature level 6 on. Every new leader repeats them, because it may have missed one.
+//!
+//! Retention and schedules store no purge, because the next leader repeats their work.
 
 use crate::encoding::CodecError;
 use crate::history::Position;

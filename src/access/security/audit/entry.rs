@@ -1,4 +1,7 @@
 //! One line of the audit log. Every text that a caller chooses is cut to a bound.
+//!
+//! People parse these lines, so the fields and their values are a format
+//! (docs/operate/security/admin.md#the-audit-log).
 
 use highwater_platform::clock;
 use highwater_text::escape::escaped_json;

@@ -1,4 +1,7 @@
 //! Reads a login to Amazon MSK with IAM. Errors never quote a value, because it may be a secret.
+//!
+//! A login's token is valid for 15 minutes at every cluster in the region, so it may go only to the servers that the
+//! file names.
 
 use crate::sasl::client::Login;
 use anyhow::{Context, bail, ensure};

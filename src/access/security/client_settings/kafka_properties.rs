@@ -1,6 +1,10 @@
 //! Translates the properties files of Kafka's Java client and of librdkafka into client settings.
 //!
 //! Only the addresses, TLS and the login are read. Errors never quote a value, because it may be a secret.
+//!
+//! For a token endpoint, Java names the client with `sasl.oauthbearer.client.credentials.client.id` and `.secret`, or
+//! with the JAAS options `clientId` and `clientSecret`. librdkafka uses `sasl.oauthbearer.client.id` and `.secret`.
+//! Extensions come from the JAAS options `extension_KEY`, or from `sasl.oauthbearer.extensions`.
 
 use super::{aws, oauth};
 use crate::sasl::token_endpoint::form_encoded;

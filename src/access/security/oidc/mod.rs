@@ -8,6 +8,9 @@
 //!
 //! `loopback` receives a command's callback. `settings` tells whether a node's configs allow a sign-on.
 //! `sasl/issuer.rs` checks the tokens.
+//!
+//! The crate `oauth2` builds the requests. `openidconnect` would bring a second checker of tokens, with its own
+//! cryptography.
 
 pub mod code_flow;
 pub mod device_flow;

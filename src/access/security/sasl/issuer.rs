@@ -217,6 +217,9 @@ fn of_kind(kind: &ErrorKind) -> Refusal {
 }
 
 /// Groups that the token does not show are never taken for none, because their denials would not count.
+///
+/// A token without the claim has no groups, because issuers leave it out for services. Applying all denials to it would
+/// stop a service whenever any group is denied its topic.
 fn groups_in(claims: &Value, pointer: &str) -> Result<Option<Groups>, Refusal> {
     let Some(path) = pointer.strip_prefix('/') else { return Ok(Some(Groups::default())) };
     // Entra ID leaves out more than 200 groups, and sets one of these claims (OpenID Connect Core, 5.6.2).

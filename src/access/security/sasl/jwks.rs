@@ -1,4 +1,7 @@
 //! Keeps the public keys of the issuer of bearer tokens up to date (a JSON Web Key Set, RFC 7517).
+//!
+//! While the issuer's server is down, a token with an unknown key id gets its connection closed instead of a refusal.
+//! The client then retries, whereas Java's would give up after a refused login.
 
 use super::counts;
 use super::error::Refusal;

@@ -1,4 +1,7 @@
 //! The SASL mechanisms and their names.
+//!
+//! Kerberos is left out. Its crates lack ciphers or call themselves immature, and the C library cannot be part of the
+//! prebuilt files.
 
 use highwater_metadata::access::credential::ScramMechanism;
 

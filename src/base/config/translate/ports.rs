@@ -1,5 +1,9 @@
 //! Chooses the addresses of the cluster port, the replica port and the admin port. Kafka has only the first, and only on
 //! controllers.
+//!
+//! Other nodes reach these ports at the advertised host of the inter-broker listener, or else at the node's entry in
+//! the list of controllers, or at its host name. A single node with secured clients binds its cluster port and its
+//! replica port to loopback.
 
 use super::endpoints::{Address, Endpoint, Endpoints};
 use super::settings::Translation;

@@ -1,4 +1,6 @@
 //! Reads the environment variables of the images apache/kafka, confluentinc/cp-kafka and bitnami/kafka.
+//!
+//! In a name, `_` stands for a dot, `__` for an underscore and `___` for a hyphen.
 
 use super::bitnami;
 use super::settings::{Setting, Settings, is_safeguard, read_text};

@@ -30,6 +30,8 @@ pub fn buffer_bytes(bytes: usize) -> usize {
 /// fills its own last block with zeros. Where the file system refuses direct writes, they go through the page cache.
 ///
 /// A write still needs a sync, because the disk has a cache too.
+///
+/// A torn write leaves the old bytes of the repeated block as they were.
 pub struct BlockWriter {
     file: File,
     is_direct: bool,

@@ -22,6 +22,8 @@ use tonic::transport::server::Connected;
 
 const PENDING_MAX: usize = 256;
 const PENDING_PER_ADDRESS_MAX: usize = 64;
+/// The time in which a connection must authenticate. Anonymous viewers of a protected admin port must then connect
+/// again.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]

@@ -7,6 +7,10 @@
 //! ```
 //!
 //! A URI is only ever a name: nothing is loaded. `format` is not checked.
+//!
+//! The keywords of all drafts count in every draft, and a schema's own metaschema turns none off. A stored schema with
+//! an unreadable pattern or `$ref` is checked without that part. The check then also skips `not`, `if`, `maxContains`
+//! and the `unevaluated` keywords, and takes `oneOf` for `anyOf`, so that it refuses no valid record.
 
 pub(crate) mod check;
 pub(crate) mod compare;

@@ -1,4 +1,8 @@
 //! Finds the changes between two Protobuf files that hurt a reader. Fields are matched by their numbers.
+//!
+//! These changes break: another package, a removed message, a type with another encoding, a required field that comes
+//! or goes, a list of numbers that becomes one number, and most moves into or out of a `oneof`. A move to an edition is
+//! compatible if each field keeps its encoding.
 
 use super::link::ProtobufSchema;
 use super::normalize::type_name;

@@ -9,6 +9,8 @@
 //!
 //! `prost-reflect` resolves the names and holds the options. Its values know no editions, drop unknown fields and
 //! round large numbers, so those are our own. So is the parser, because that of `protox` bounds no depth.
+//!
+//! The rules for `export`, `local` and the style of names are not enforced.
 
 mod builtin;
 pub(crate) mod compare;

@@ -7,6 +7,9 @@
 //! body ─▶ walk(layout in `apis`, version) ─▶ Ok: every length fits, elements bounded ─▶ repair, if a string is not UTF-8
 //!                                          └▶ Err(GuardError): nothing was allocated
 //! ```
+//!
+//! A test builds bodies from every layout in every version, and changes their bytes at random. It and the fuzz targets
+//! find a new API by its declaration.
 
 mod body;
 mod repair;

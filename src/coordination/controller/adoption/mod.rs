@@ -6,6 +6,9 @@
 //! ```
 //!
 //! `logins` tells how groups, roles and the issuer change.
+//!
+//! Only a recovery has survivors. So it deletes the topics that a newer checkpoint lacks and takes that checkpoint's
+//! schemas as a whole, while a restore only adds and refuses conflicts.
 
 mod changes;
 pub mod inherited;

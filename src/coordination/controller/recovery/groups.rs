@@ -42,6 +42,9 @@ pub(super) fn add_offsets_topic(image: &mut Image, saved: &SavedState, file: &Br
 /// Marks the partitions of `__consumer_offsets` that the checkpoint may be ahead of. Returns the warnings about groups.
 ///
 /// Nobody knows where a group writes its results. So no offsets are adopted if any topic is `short` of results.
+///
+/// A restore adopts them all the same, because it has no surviving offsets, and one untiered topic would send every
+/// group to its oldest record.
 pub(super) fn adopt_offsets(
     image: &mut Image,
     recovery: &Recovery,
@@ -139,6 +142,9 @@ pub(super) fn lost_changelogs(recovery: &Recovery) -> Option<String> {
 
 /// Warns of the share groups that may stay past dead records without letters. A group writes a lost letter again only
 /// while it has the receipt, which it drops once all copies of the topic have that letter.
+///
+/// The groups are not set back. Without a checkpoint nothing tells whether there was a letter, and a reset would
+/// destroy the only copy of their progress.
 pub(super) fn lost_letters(image: &Image, recovery: &Recovery) -> Option<String> {
     let short = incomplete_topics(recovery);
     let is_bucket_lost = matches!(image.tiers.bucket.ownership, Ownership::Lost { .. });

@@ -1,4 +1,7 @@
 //! Brings the topics and mirrors of a survivor's image in line with a checkpoint.
+//!
+//! If a survivor still has a tail that `mirror reverse --cut-tail` has cut, that partition stops until the command is
+//! repeated.
 
 use highwater_config::topic::PROTECTED;
 use highwater_ids::*;

@@ -23,6 +23,8 @@ impl SurvivingReplica {
 }
 
 /// Judges one partition. `replicas` are in the order of preference, and the bucket has the records below `tiered_end`.
+///
+/// The verdict rests only on intact replicas in the known ISR or ELR.
 pub(super) fn judge(
     partition: &Partition,
     min_isr: usize,
@@ -50,6 +52,8 @@ pub(super) fn judge(
 
 /// Returns the longest log. A replica outside of the known ISR counts too, because it may have joined one that no
 /// survivor has heard of.
+///
+/// Damaged and overruled logs count only if there is no other.
 fn choose(partition: &Partition, replicas: &[SurvivingReplica]) -> Option<SurvivingReplica> {
     let is_sound =
         |replica: &&SurvivingReplica| replica.ends.damaged_from.is_none() && !is_overruled(partition, replica);

@@ -4,6 +4,9 @@
 //! the image's mark ─→ read the checkpoint ─→ merge into the loaded offsets ─→ requests are served
 //!                                                  └→ write them, once the log has enough replicas ─→ end the mark
 //! ```
+//!
+//! The coordinator does this itself, because clients return at once, while the log may take no writes until the lost
+//! nodes are back.
 
 use super::committed::Offsets;
 use super::records::{OffsetKey, OffsetRecord};

@@ -11,6 +11,10 @@ use highwater_metadata::image::Image;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an open fork may hold up the other partitions of a request.
+///
+/// After it, only a request for all offsets, or a consumer that finds the fork itself, gets the stored offset. No other
+/// response is safe: a guessed offset may lie above the fork, none lets `auto.offset.reset` apply, and other errors
+/// make Java's consumer throw and librdkafka drop the partition.
 const FORK_WAIT_MS: Millis = 30_000;
 
 impl Coordinator {

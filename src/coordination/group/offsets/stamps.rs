@@ -2,6 +2,8 @@
 //!
 //! That is the partition's present epoch, unless the consumer has missed a fork. Its commit is then *held*: it keeps an
 //! epoch from before the fork, so that the group's next consumer goes back there.
+//!
+//! Commits in transactions are held too, so an exactly-once job that runs through a fork may repeat records.
 
 use super::committed::Offsets;
 use super::records::OffsetRecord;
@@ -58,6 +60,11 @@ impl Offsets {
     }
 
     /// Returns the epoch of a commit that is held.
+    ///
+    /// Three kinds of commits pass, because a correct client sends the same. Kafka's tools reset offsets with neither a
+    /// member nor an epoch, and a first commit with epoch 0 or none may be from after the fork. After a tool has
+    /// fetched the offset, a commit looks like that of a consumer which went back, because OffsetFetch names no member
+    /// of a classic group.
     fn held_epoch(
         &self,
         topic: &str,

@@ -1,4 +1,7 @@
 //! Stores the start offsets that a link copies from another cluster, unless the share group has run or was reset here.
+//!
+//! In a topic that the group has never read, its `share.auto.offset.reset` here decides where it begins. In other
+//! topics it reads untouched partitions from the start.
 
 use super::members::check_share_group;
 use super::requests::WaitingLetters;

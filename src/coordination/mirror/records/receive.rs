@@ -1,5 +1,8 @@
 //! Takes in the source's responses for one partition: finds the place to go on from, compares, and appends. Every
 //! function here may wait for the disk.
+//!
+//! Older Kafka releases can compact away the last batch of a log. No client can then reach the log's end until the
+//! source gets one more record.
 
 use super::batches;
 use super::context::CopyContext;
@@ -24,6 +27,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// A shorter source counts as truncated only after this time, because a new leader's end may lag.
+///
+/// A deposed leader also ends below our end, so the source's in-sync replicas must have confirmed its epoch too.
 const SHORTER_PATIENCE: Duration = Duration::from_secs(3);
 /// A new leader waits this long before it compares the keys, so that a rolling restart reads the source only once.
 const INHERITED_DOUBT_PAUSE: Duration = Duration::from_secs(30 * 60);
@@ -180,6 +185,9 @@ impl Receiver<'_> {
     }
 
     /// Finds out how far earlier leaders have got, at this leader's first contact with the source.
+    ///
+    /// Doubts are not stored. So every new leader doubts a compacted partition whose copy is older than
+    /// `delete.retention.ms`, or was reversed.
     fn take_over(&mut self, start: Offset, end: Offset) {
         let Some(topic) = self.image.mirrors.topics.get(&self.copy.id.topic) else { return };
         let is_reversed = self.image.mirrors.partition(self.copy.id).is_some_and(|it| it.reversal.is_some());

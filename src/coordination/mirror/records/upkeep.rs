@@ -1,5 +1,9 @@
 //! The leader's duties besides fetching: it follows the source's log start, seals the partition in a cut-over, reports
 //! its findings, and ends the transactions that a failover left open.
+//!
+//! In a failover, the seal waits until the in-sync replicas, and at least `min.insync.replicas`, have reported the
+//! log's end. A replica that has copied further under an earlier leader could otherwise be elected with records behind
+//! the seal.
 
 use super::context::CopyContext;
 use super::copy::{Cursor, PartitionCopy, Phase};

@@ -1,6 +1,8 @@
 //! The credentials of links: files in one directory of each node, in the formats of `--client-config`.
 //!
 //! A link stores only a file's name. So an admin call can neither read a secret nor make the node open another file.
+//!
+//! In the image, a secret would reach snapshots and every node's disk.
 
 use super::error::{SourceError, printable};
 use highwater_config::mirror::CREDENTIALS_DIR;

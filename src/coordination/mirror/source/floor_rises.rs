@@ -1,4 +1,7 @@
 //! Notices a ring of three or more mirrors. No site sees the whole ring, but each sees its epoch floor rise without end.
+//!
+//! A ring deletes no records, but uses up the leader epochs that later links and reversals need. So an operator should
+//! end it within a week.
 
 use highwater_ids::LeaderEpoch;
 use std::time::{Duration, Instant};

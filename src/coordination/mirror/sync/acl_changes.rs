@@ -7,6 +7,9 @@
 //! A former source has the originals of its new source's ACLs. So a reversed link also removes an ACL that has only a
 //! receipt, unless the clients of other topics depend on it. Other links cannot tell whether such an ACL is this
 //! cluster's own or was left by a deleted link. They keep its receipt and report it until it is removed here.
+//!
+//! After a promotion, a team that has moved may delete its ACLs at the source, but still needs them here. So the link
+//! stops removing those.
 
 use highwater_metadata::access::acl::{
     Acl, AclEntry, Operation, PatternType, Permission, ResourcePattern, ResourceType,

@@ -29,6 +29,8 @@ pub(crate) type OffsetsByGroup = BTreeMap<String, Vec<GroupOffset>>;
 pub(super) type PartitionName = (String, i32);
 
 /// Bound: two sets of offsets for each group that this broker coordinates, and the partitions of the link.
+///
+/// Only one set waits at a time, so stored offsets are up to twice the link's lag old.
 #[derive(Debug, Default)]
 pub(crate) struct HeldOffsets {
     pub released: OffsetsByGroup,

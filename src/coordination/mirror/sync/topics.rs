@@ -1,4 +1,7 @@
 //! Creates the topics that match a link's patterns, and keeps their partition counts and configs equal to the source's.
+//!
+//! Topics of Kafka before 2.8 have no ids, so the link notices a recreated one only by its records. It stores the ids
+//! once the source is upgraded.
 
 use super::configs::{self, ConfigPlan};
 use super::context::SyncContext;

@@ -5,6 +5,8 @@
 //!        ├→ a request over a new connection                      │                   └→ heartbeats ─→ controller
 //!        └→ free space, crashes, errors of clients' requests ────┘
 //! ```
+//!
+//! The canary's read comes from the page cache, so only the scrub finds old records that the disk has lost.
 
 pub mod judge;
 mod record;

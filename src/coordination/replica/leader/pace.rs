@@ -20,6 +20,8 @@ pub(crate) enum Pace {
 /// send the waiting records again.
 pub(crate) const NEEDED_PATIENCE: u32 = 5;
 /// Producers wait while an in-sync replica lacks more than this many bytes.
+///
+/// Appends are refused at twice this amount.
 pub(crate) const AHEAD_BYTES_MAX: u64 = 64 << 20;
 /// Producers also wait while an in-sync replica lacks more than this many bytes and the oldest of them are older than
 /// half of `replica.lag.time.max.ms`. A healthy follower lacks far less.

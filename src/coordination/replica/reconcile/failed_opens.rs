@@ -73,6 +73,8 @@ impl FailedOpens {
 
     /// Decides whether this broker gives up the lead now. `is_fetched` says that an eligible replica has shown with a
     /// fetch that its log is open. Without that, the lead may only circle among replicas that cannot serve.
+    ///
+    /// So it then gives up the same partition only once a minute.
     pub(crate) fn resigns(&mut self, id: TopicPartition, is_fetched: bool, now: Instant) -> bool {
         let Some(failed) = self.0.get_mut(&id) else { return false };
         let is_due = is_fetched || failed.resigned_at.is_none_or(|at| now >= at + REPORT_PAUSE_MAX);

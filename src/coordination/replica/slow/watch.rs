@@ -120,6 +120,8 @@ impl FollowerWatch {
 ///
 /// Each ping follows the last response at once, so one of them finds a pausing broker awake. If even the fastest is
 /// slow the broker is distant, and the median allows for the jitter of its link.
+///
+/// Racks would not tell the distance, because many clusters name none, and most racks are near.
 async fn ping(kept: Option<Connection>, connector: &Connector, address: &str) -> Pinged {
     let mut connection = match kept {
         Some(connection) => connection,

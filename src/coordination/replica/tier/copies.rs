@@ -1,4 +1,6 @@
 //! Drops local records once the bucket is seen to have them, and downloads records for a topic that wants them back.
+//!
+//! A download leaves out the records of aborted transactions.
 
 use crate::partition::Partition;
 use highwater_ids::Offset;

@@ -1,4 +1,7 @@
 //! The format of a dead letter, which is Kafka's with one more header. Pure.
+//!
+//! Numbers in headers are decimal text. The leader epoch in a letter is that of the record's partition when the letter
+//! was written. A copy has the record's key and value, but not its headers.
 
 use crate::types::{DeadRun, DeathCause};
 use bytes::Bytes;

@@ -1,6 +1,8 @@
 //! Finds a group's dead-letter topic in the image, and checks that the group may write to it.
 //!
 //! No ACL is asked, so the prefix and the topic's own consent keep a group from writing to other people's topics.
+//!
+//! A letter goes to the partition with its record's number, modulo the partition count of the dead-letter topic.
 
 use highwater_config::node::NodeConfig;
 use highwater_config::share::{DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC};

@@ -2,6 +2,10 @@
 //!
 //! A key is free as soon as its record is finished in memory. That is safe because the next record's lock is stored
 //! before its member gets it, and that write holds all earlier changes.
+//!
+//! If the order is turned on while the group runs, locked records stay with their members, even if they have the same
+//! key. A deferred record that becomes blocked then waits only for its key. A deferred record that compaction has
+//! removed may block its key until its wait is over.
 
 use super::Machine;
 use crate::claim::Claim;

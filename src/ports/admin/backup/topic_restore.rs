@@ -3,6 +3,9 @@
 //! ```text
 //! plan ─→ hold: no garbage is collected ─→ copy the objects ─→ look for the copies ─→ create the topic ─→ release
 //! ```
+//!
+//! A repeated command continues an interrupted one within ten minutes. The bucket frees no space during the copy, nor
+//! for 15 minutes after an interruption.
 
 mod history;
 mod objects;

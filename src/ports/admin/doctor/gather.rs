@@ -1,4 +1,6 @@
 //! Gathers the facts of the whole cluster. It asks all nodes at the same time, and then the controller.
+//!
+//! A node is asked at its admin port, and at its cluster port if that fails.
 
 use super::facts::{Examined, Facts, NodeState};
 use super::local::LocalNode;

@@ -1,4 +1,9 @@
 //! Gathers the report from all brokers and the bucket, and ends the hold.
+//!
+//! A release names the time of the hold that the operator has seen, so it cannot end a later one.
+//!
+//! The report counts offsets, so a compacted topic has fewer records than it says. With many checkpoints or a slow
+//! bucket, the first report may be incomplete. The node reads on, so a second call at the same node gets further.
 
 use super::garbage::{self, CheckpointScan};
 use super::node::{self, NAMED_GROUPS_MAX};

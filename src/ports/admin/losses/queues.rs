@@ -1,4 +1,7 @@
 //! Asks the coordinators which jobs, dead records and letters a change takes from share groups.
+//!
+//! If a Kafka client purges a topic in which no share group is found, its purges of the next minute count only groups
+//! with members. Kafka Streams' routine purges of `-repartition` topics are no loss.
 
 use super::inquiry::{Inquiry, concealed};
 use crate::groups::GroupsService;

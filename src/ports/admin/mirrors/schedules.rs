@@ -1,4 +1,7 @@
 //! Sees to it that a schedule topic delivers at exactly one site when its writes move.
+//!
+//! `mirror reverse` ends the source's pause after a promotion. The warning about a schedule topic outside the link
+//! appears only if the link's user may describe that topic and its configs.
 
 use super::links::Links;
 use highwater_config::schedule::{PAUSED, target_in};

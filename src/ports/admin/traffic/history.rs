@@ -2,6 +2,8 @@
 //!
 //! Each process of a node has one series of totals. A series gets a sample only when its totals change, and never
 //! changes otherwise. So a copy is brought up to date with the samples after its last one, from any node that has them.
+//!
+//! The samples of all nodes are added up by their timestamps. A killed node takes at most its last two seconds with it.
 
 use super::counters;
 use super::thinning::{FINE_MS, HOUR_MS, slot_end, thin};

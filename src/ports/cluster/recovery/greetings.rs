@@ -91,6 +91,9 @@ impl Recoverer {
     }
 
     /// Acts on another node's greeting. `is_missed` says that its cluster misses a node with this node's id and address.
+    ///
+    /// An empty second cluster dissolves, because it has nothing to lose, and no wait before its formation is long
+    /// enough if all brokers are down.
     pub(super) fn hear(&self, peer: &Greeting, is_missed: bool) {
         let (me, image) = (self.greeting(), self.node.quorum.image());
         let Ok(peers_cluster) = peer.cluster_id.parse().map(ClusterId) else { return };

@@ -6,6 +6,8 @@ use highwater_proto::cluster::{Greeting, RecoveryMark};
 ///
 /// If each of the two has been through a recovery without the other, nobody can tell which side the operator wants.
 /// Both go on, and only refuse each other.
+///
+/// A retired node exits, because a failed process is noticed and holds no port that clients could reach.
 pub(super) fn retiring_recovery<'a>(me: &Greeting, peer: &'a Greeting) -> Option<&'a RecoveryMark> {
     let is_known_to_peer = |id: &str| peer.recoveries.iter().any(|recovery| recovery.id == id);
     let pending = me.pending.as_ref().filter(|order| !is_known_to_peer(&order.id));

@@ -1,5 +1,7 @@
 //! Gives the former voters their votes back after a recovery, which has left its source as the only voter. The
 //! controllers that join a former single node get theirs in the same way.
+//!
+//! A *stand-in* is a source that had no vote before the recovery. It keeps its vote at least until no voter is awaited.
 
 use crate::node::ClusterMember;
 use highwater_controller::error::PROPOSE_TIMEOUT;

@@ -1,4 +1,7 @@
 //! Prints records as a member of a consumer group. An offset is committed only after its record is printed.
+//!
+//! After `kill -9`, the group reads the records of the last second again. While the output is blocked, a rebalance
+//! waits a minute and goes on without this member, which rejoins when it can print again.
 
 use super::printer::Printer;
 use crate::interrupt::StopSignals;

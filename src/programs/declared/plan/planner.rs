@@ -1,4 +1,7 @@
 //! The state of planning, and the rule for pruning.
+//!
+//! A topic that somebody has deleted and recreated is no longer the set's, so it is not pruned. A recreated ACL or user
+//! is pruned all the same.
 
 use crate::declaration::Declaration;
 use crate::state::ClusterState;

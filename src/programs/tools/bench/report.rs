@@ -1,4 +1,10 @@
 //! Prints the progress and the result of a run.
+//!
+//! The topic may have the records that the JSON counts as `failed_records`. The unsent and the unreceived records are
+//! those that were left 5 s after the end.
+//!
+//! In the JSON, the keys with `total_` and the errors cover the whole run, and the other counts leave out the warm-up.
+//! Bytes are those of the values, or of whole batches for `consume`.
 
 use super::producers::Shortfall;
 use super::tally::{Sample, Tally};

@@ -1,4 +1,8 @@
 //! The guard's decisions: whether pods may be evicted, and the next step of an update.
+//!
+//! Kubernetes' own rolling update ignores failed pods with lower numbers under `Parallel` pod management, and
+//! `OrderedReady` cannot start a quorum. Each pod has its settings in its own spec, because Helm would delete the
+//! former revision's ConfigMap, which an old pod needs after a reboot.
 
 use highwater_admin_api::can_stop::decision::StopVerdict;
 use std::time::Duration;

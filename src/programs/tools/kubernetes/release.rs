@@ -124,6 +124,9 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Fills in the verdicts. A pod whose node never joined the cluster can stop.
+///
+/// The page needs no token, and no certificate is checked, as with a kubelet's probe. So the guard also works during an
+/// update that changes the tokens or turns TLS on.
 pub(crate) fn add_verdicts(pods: &mut [Pod]) {
     let verdicts = ask(pods);
     for pod in pods {

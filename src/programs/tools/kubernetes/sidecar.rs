@@ -2,6 +2,8 @@
 //!
 //! The guard does that too, but it may die with the machine whose loss makes the node needed. The sidecar shares the
 //! fate of the pod that it protects. It never permits an eviction; that stays with the guard.
+//!
+//! A second guard would only make the loss of all guards rarer.
 
 use super::api;
 use super::journal::Journal;

@@ -7,6 +7,9 @@
 //!
 //! While a log waits in the queue or its earlier flush is under way, appends go on. One fdatasync then makes all of
 //! them durable: the longer the disk takes, the more records a flush carries.
+//!
+//! Data threads never commit the journal themselves. That would save 7 % of the CPU time under light load, but a slow
+//! disk would stop their clients.
 
 pub use self::flushable::Flushable;
 pub use self::way::SyncCost;

@@ -1,5 +1,8 @@
 //! The batches that the leaders of one log folder appended last. Followers and consumers at the end of a log share
 //! these bytes, and read no file.
+//!
+//! They do not use `sendfile`. It reads the bytes after the check that this broker still leads, so a truncation could
+//! change them on their way.
 
 use bytes::Bytes;
 use highwater_budget::{Lease, Share, pool};

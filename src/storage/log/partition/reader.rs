@@ -75,6 +75,9 @@ impl LogReader {
 
     /// Returns a reader that also checks the CRC and the leader epoch of each batch that it takes from a file. Many
     /// consumers check nothing, and those that do cannot have the damage repaired.
+    ///
+    /// The check costs 10 to 20 % more CPU time in `highwater bench consume` from the page cache. Without it, a share
+    /// group would also use up the deliveries of a record that its workers cannot read.
     pub fn checking(self) -> LogReader {
         LogReader { checks_all: true, ..self }
     }

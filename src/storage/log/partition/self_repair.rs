@@ -75,6 +75,8 @@ impl PartitionLog {
 
     /// Gives up the damaged records up to the next good batch, and returns their offsets. A batch that readers skip
     /// takes their place, so that followers can copy the log. The caller has made sure that no replica has them.
+    ///
+    /// This cannot replace the lost end of a file.
     pub fn blank_damage(&mut self) -> Result<Option<Range<Offset>>, ReadError> {
         let Some(damage) = self.damage().filter(|it| !it.is_cut()).cloned() else { return Ok(None) };
         self.check_writable()?;
@@ -119,6 +121,9 @@ pub fn is_blank(header: &BatchHeader) -> bool {
 }
 
 /// Returns a batch of exactly `size` bytes that covers `offsets`, and has no record for consumers.
+///
+/// A range that is too small for a control record becomes an empty batch that is padded with zeros. Followers copy the
+/// padding, but consumers never get it.
 fn blank(offsets: &Range<Offset>, epoch: LeaderEpoch, size: usize) -> Option<Bytes> {
     let last_offset_delta = i32::try_from(offsets.end - offsets.start - 1).ok().filter(|delta| *delta >= 0)?;
     if size <= PADDED_BYTES_MAX {

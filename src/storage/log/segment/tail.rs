@@ -6,6 +6,9 @@
 //! ```
 //!
 //! Readers find the bytes in the file or here (`content`), so they need not know when the file is written.
+//!
+//! Code that changes a segment's file must first call `Segment::empty_tail`, and code that reads it uses
+//! `Segment::content`.
 
 use bytes::Bytes;
 use highwater_budget::{Share, pool};
@@ -89,6 +92,8 @@ struct Held {
 
 /// The disk had no room for a tail, or the process no descriptor. Nothing is lost or in doubt, because memory keeps the
 /// bytes for another try.
+///
+/// This happens on a file system that copies on write, or that cannot reserve blocks.
 #[derive(Debug, thiserror::Error)]
 #[error("the newest records cannot be written to their segment now: {0}")]
 struct Postponed(io::Error);

@@ -55,6 +55,8 @@ impl Image {
     }
 
     /// Tells whether the checkpoints from before a recovery or a restore must stay, with their objects.
+    ///
+    /// Checkpoints from after the hold's beginning still expire, so their number is bounded.
     pub fn holds_checkpoints(&self) -> bool {
         self.hold_parts().any(|(part, _)| !matches!(part, HoldPart::Topic(_)))
     }

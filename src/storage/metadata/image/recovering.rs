@@ -28,6 +28,9 @@ impl Image {
     /// Begins the history of `recovery`, whose topics name the leaders. `voters` are the node ids that voted before.
     ///
     /// All brokers are fenced, and each partition waits for its chosen replica. A cluster without a stored level gets the oldest.
+    ///
+    /// The purges of `-repartition` topics are forgotten, so Kafka Streams processes those records again. That does not
+    /// cover a tiered partition, whose start is part of its entry.
     pub fn recover(&mut self, mut recovery: Recovery, voters: &BTreeSet<BrokerId>) {
         let index = RaftIndex(self.index.0.saturating_add(INDEX_JUMP));
         let Level(level) = self.level();

@@ -2,6 +2,9 @@
 //!
 //! Kafka does not lower committed offsets when a log loses records. A link would copy such an offset again after the
 //! mirror is cut, and its group would then skip the records that have taken the place of the lost ones.
+//!
+//! A commit's leader epoch cannot tell a lost record from its successor, because some clients send none, or never a
+//! newer one.
 
 use super::root::Image;
 use crate::levels::Feature;

@@ -1,4 +1,8 @@
 //! Reads the stored parts of a redrive, for the leaders that run it and for those who show it.
+//!
+//! A reset of the group keeps the used letters; only deleting the group, or its offsets in the topic, forgets them.
+//! Letters that an operator has skipped can be revived while they lie between the last 64 ranges. Older ones need
+//! `--include-revived`.
 
 use crate::history::{Continuity, Position};
 use crate::image::Image;

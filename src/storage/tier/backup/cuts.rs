@@ -5,6 +5,9 @@
 //! result of the cut's offsets. A checkpoint gets the newest such cut. It also gets that cut's ends of the untiered
 //! partitions, with which a recovery compares the surviving logs. Schedule topics need no cut, because they keep their
 //! records until the target is uploaded.
+//!
+//! If records were read and then purged after the cut, their partition is restored as it was before the purge, without
+//! its later uploads. A purge is held back like this for at most a day.
 
 use super::checkpoint::format::Checkpoint;
 use super::checkpoint::offsets::{

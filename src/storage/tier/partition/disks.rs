@@ -1,5 +1,8 @@
 //! The leader's decisions about the disks of all replicas, which begin at different offsets: when a move may delete
 //! some of them, and when a partition whose tiering has ended no longer needs the bucket.
+//!
+//! If the bucket and the last disk both lose the kept records after tiering has ended, the partition goes on waiting
+//! for them. The operator gives them up by turning tiering on and off again.
 
 use super::steps::DisksStep;
 use super::{LocalCopy, TierState};

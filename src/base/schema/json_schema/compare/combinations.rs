@@ -1,4 +1,7 @@
 //! Takes `allOf`, `anyOf`, `oneOf`, `not` and `if` apart, on both sides.
+//!
+//! A new alternative of a `oneOf` must differ from the old ones by its type, a constant, or a required property of its
+//! own.
 
 use super::case::{Case, Choice};
 use super::goals::{Breaks, Comparison};

@@ -12,6 +12,9 @@
 //! ```
 //!
 //! `likeness` first finds the subschemas that have not changed, so the work follows the change and not the size.
+//!
+//! A `pattern` must stay as it is. A new required property needs a default, which the reader is expected to fill in.
+//! The policy LENIENT assumes that values have only declared properties.
 
 mod allowance;
 mod case;

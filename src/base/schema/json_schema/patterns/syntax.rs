@@ -2,6 +2,9 @@
 //!
 //! Confluent's registry and serializers use Java's patterns. So Java's additions count too, where ECMA-262 would see an
 //! error or a needless escape: flags, `\p{Alnum}`, `\A`, `\Q…\E`, `*+`, `(?>…)` and `&&[…]`.
+//!
+//! Where the two differ, ECMA-262 counts: `$` does not match before a last line break, and `\p{Alpha}` takes all
+//! alphabets. Java's blocks, such as `\p{InGreek}`, are not supported.
 
 mod letters;
 

@@ -88,6 +88,9 @@ impl Integrity {
     }
 
     /// Returns whether `follower` may empty its copy. If this one is the last other, it must be checked first.
+    ///
+    /// The follower's copy may hold the last good bytes of other records. So this leader refuses the follower's fetch
+    /// until a check of its whole log has found no damage.
     pub(crate) fn lets_empty(&mut self, log: &PartitionLog, follower: BrokerId, actions: &mut PendingActions) -> bool {
         if log.damage().is_some() {
             // That follower cannot lead, so waiting for it would stop a coordinator for ever.
@@ -151,6 +154,9 @@ impl Integrity {
     }
 
     /// Whether no replica has the damaged records.
+    ///
+    /// Each other replica must have shown with a fetch that it lacks the damaged records too, or its broker must be
+    /// removed.
     pub(crate) fn is_beyond_repair(&self) -> bool {
         self.awaited.as_ref().is_some_and(Vec::is_empty)
     }

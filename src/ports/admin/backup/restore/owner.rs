@@ -2,6 +2,8 @@
 //!
 //! An idle owner leaves no trace in the bucket, so its nodes are asked. They may be out of reach, so the bucket is also
 //! watched for the owner's next checkpoint.
+//!
+//! The search misses an owner that is unreachable, and writes no checkpoint meanwhile.
 
 use crate::context::progress::{Progress, refused};
 use crate::tier::cluster::TierCluster;

@@ -15,6 +15,9 @@ pub(super) const UNMARKED: &str = "until the upgrade is finalized, groups that b
     ones; use `highwater group reset-offsets` before you start their consumers";
 
 /// Stores these groups and the present ones. The topic must come later, because running consumers begin it at once.
+///
+/// Beyond `FORMER_READERS_MAX` groups, every group counts, also a later one. Backups and links do not carry this list,
+/// which is why groups with saved progress also get the mark of lost progress.
 pub(super) async fn mark(
     cluster: &TierCluster,
     topic: TopicId,

@@ -1,4 +1,7 @@
 //! Checks that replicas, bytes and leaders are spread evenly over the brokers.
+//!
+//! Two brokers are compared only if they share a rack, and drained ones are left out. Pinned topics count, although the
+//! balancer does not move them.
 
 use crate::doctor::facts::Facts;
 use highwater_ids::BrokerId;

@@ -1,4 +1,6 @@
 //! Checks the machine under each node: its clock, disks, file systems, open files and certificates.
+//!
+//! These checks skip fenced brokers.
 
 use super::canary::refusal;
 use crate::doctor::facts::Facts;

@@ -61,6 +61,8 @@ impl Reversal<'_> {
     }
 
     /// Asks the leaders of all partitions. Fails if one of them does not lead in its newest epoch.
+    ///
+    /// A repeated command tells a tail from records that were copied back by their leader epochs.
     pub(super) async fn losses(&self) -> Result<Losses, Status> {
         let (image, mut losses) = (self.links.parts.proven_image().await?, Losses::default());
         let mut by_leader = BTreeMap::<BrokerId, Vec<(&str, TopicPartition, Offset)>>::new();

@@ -1,4 +1,7 @@
 //! Names all that a reversal would lose, before it changes anything.
+//!
+//! Only the leaders are asked. A replica that was cut off with unacknowledged records may lead later; its partition
+//! then stops, until the command is repeated with `--cut-tail`.
 
 use super::losses::{Losses, Reversal, describe, topics_of};
 use crate::mirrors::retries::retried;

@@ -1,4 +1,7 @@
 //! Reads the text of a filter. A text that is probably meant otherwise is refused, because it would find nothing.
+//!
+//! Conditions are joined by `and`, and their signs are `=`, `!=`, `<`, `<=`, `>`, `>=` and `~`. A name in quotes is one
+//! whole key, so `"$key"` is a field of the value, while `$key.id` is a field of the record's key.
 
 use super::paths::Step;
 use super::values::Wanted;

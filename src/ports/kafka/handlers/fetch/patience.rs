@@ -15,6 +15,8 @@ const DISK_PATIENCE_ALONE: Duration = Duration::from_secs(2);
 /// seconds.
 const DISK_WAIT_ALONE: Duration = Duration::from_secs(20);
 /// A follower that only has a new high watermark to learn waits this long for records to go with it.
+///
+/// A wait of 100 ms saves no measurable CPU time.
 pub(super) const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(5);
 /// Pause between two reads of a fetch that waits for many bytes.
 const GATHER_PAUSE: Duration = Duration::from_millis(2);

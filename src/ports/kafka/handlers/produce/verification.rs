@@ -1,6 +1,8 @@
 //! Verifies the batches of a transaction with its coordinator, before they are appended (KIP-890).
 //!
 //! Only the first batch of a transaction in a partition costs a question. All partitions of a request share it.
+//!
+//! The connection's later requests wait during the question, so its batches keep their order.
 
 use super::entry::{Checked, Entry};
 use super::failure::{Failure, Unverified};

@@ -2,6 +2,10 @@
 //!
 //! A run that sends records is that group's only member. So runs take turns, and the coordinator refuses the commits of
 //! a run that has lost its turn.
+//!
+//! These offsets never expire, unless an operator has reset them. If a topic loses records that a run has sent, the
+//! progress goes back to that run, so other records may be sent twice. It remembers about the last 150 pairs of a run
+//! and a partition.
 
 use crate::output;
 use anyhow::ensure;

@@ -1,4 +1,7 @@
 //! Finds the records of letters that another cluster wrote, in the promoted copies of its topics.
+//!
+//! A record that was not mirrored counts as deleted, even with `--trust-topic`. That holds through at least four
+//! switches to the other site and back.
 
 use super::letter::{Letter, SourcePlace};
 use super::topics::{TOPIC_DEADLINE, id_of};

@@ -3,6 +3,9 @@
 //! Each letter is checked before its record is queued. So a letter that cannot be sent ends a step exactly before
 //! itself, and the next run repeats nothing. Only a broker can check schemas, so a topic with validation gets its records
 //! one at a time.
+//!
+//! A sent record keeps its partition, key, value and headers, and gets a new offset and timestamp. A letter with
+//! neither a record nor a copy is skipped and counted, and so is one whose record was aborted.
 
 use super::jobs::{Status, Use};
 use super::letter::{Letter, Original, SourcePlace};

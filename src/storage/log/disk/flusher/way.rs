@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | journal | twice the flush | one for all logs of a commit |
 //! | segment | the flush, and a fixed amount for its last block and the file's metadata | one or two for each log |
+//!
+//! No flush waits for others to join it: at 1,000 flushes a second, a group of 30 would take 30 ms.
 
 use crate::disk::journal::writer::APPEND_BYTES_MAX;
 use highwater_platform::disk::file_system;
@@ -41,6 +43,9 @@ pub(super) struct DiskLoad {
 
 impl SyncCost {
     /// XFS logs only the changed extents. ext4 logs whole blocks: the inode, its extents, and two for the transaction.
+    ///
+    /// With appends of 15 KiB to 100 young files on a loop device, syncs of segments wrote 1.7 to 2.4 bytes for each
+    /// byte on ext4, and 1.3 on XFS. The journal writes a little more than 2.
     pub(crate) fn of(directory: &Path) -> SyncCost {
         let bytes = if file_system::kind(directory) == Some("XFS") { 12 << 10 } else { 24 << 10 };
         SyncCost { bytes: simulated::limit("sync cost bytes", bytes) }

@@ -3,6 +3,9 @@
 //!
 //! A path is first renamed to `….deleted`, before the caller goes on. If the node stops before the path is removed, the
 //! next opening of the folder removes it.
+//!
+//! Files of deleted segments are not reused. Deleted records would stay in live files, and open readers and hard links
+//! would see them change. Zeroing them with `fallocate` makes them no faster than new files.
 
 use highwater_platform::threads::Condition;
 use highwater_platform::threads::inbox::{self, Inbox, Sender, Taken};

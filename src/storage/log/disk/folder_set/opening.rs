@@ -73,6 +73,8 @@ impl FolderSet {
     ///
     /// A replica lies in two folders after a crash at the end of a move, or after a lost disk came back. The better
     /// copy stays, and the other is set aside.
+    ///
+    /// An unfinished move begins again. A second crash during this start forgets it.
     fn find_replicas(&self) -> Result<Places, FolderError> {
         let mut places = Places::default();
         let mut best: BTreeMap<TopicPartition, (&LogFolder, PathBuf)> = BTreeMap::new();
@@ -224,6 +226,8 @@ fn open_folder(
 
 /// Takes a folder into the history of the last recovery. Unless that has counted on the folder, its replicas may hold
 /// the last copies of lost records. They are set aside, because their new leaders would truncate them.
+///
+/// The recovery has counted only on directories that belong to the broker's registered data directory.
 fn follow_recovery(
     config: &FolderSetConfig,
     path: &Path,

@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const PAUSE_WHEN_FULL: Duration = Duration::from_secs(1);
 
 /// The longest time in which a segment's file lacks records of the journal. Other programs read only the file.
+///
+/// Spreading these writes over the second does not lower the latency of producers.
 const TAIL_AGE_MAX: Duration = Duration::from_secs(1);
 /// Tails are written earlier once the journal has taken no entry for this long.
 pub(crate) const QUIET_TIME: Duration = Duration::from_millis(20);

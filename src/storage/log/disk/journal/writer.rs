@@ -26,6 +26,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 mod checkpoint;
 
 /// The most bytes of one flush that go into the journal. Writing more of them twice costs more than a sync saves.
+///
+/// A limit of 256 KiB saves a tenth of the CPU time in the benchmark `small`, but the disk then writes 1.6 times the
+/// bytes.
 pub(crate) const APPEND_BYTES_MAX: u64 = 64 << 10;
 /// The most bytes that wait for one commit.
 const STAGED_BYTES_MAX: u64 = 4 << 20;
@@ -149,6 +152,10 @@ impl Journal {
     }
 
     /// Returns false, and leaves the entries staged, if the file has no room for them, or the write no buffer.
+    ///
+    /// A commit begins as soon as an entry waits. Pauses between commits save up to half of the syncs, but delay a
+    /// producer that waits for each response. `RWF_DSYNC` gains nothing on a disk that cannot force a single write
+    /// through its cache.
     fn commit_staged(&self, active: &mut Active) -> io::Result<bool> {
         let Some(file) = &mut active.file else { return Ok(false) };
         let (mut entries, newest) = {

@@ -42,6 +42,8 @@ impl Producers {
 
     /// Bounds a state that is built from batches of unknown age, where dead producers look like active ones. Once the
     /// node's share is exceeded by half, the producers with the lowest offsets go.
+    ///
+    /// A mirror builds such a state, because its source does not tell which producers are dead.
     pub(crate) fn bound_history(&mut self) {
         let (pool, idle) = (self.producers.pool(), self.len().saturating_sub(self.unstable.open.len()));
         if idle >= 2 * NEWEST_KEPT && pool.used() > pool.capacity() / 2 * 3 {

@@ -14,6 +14,8 @@ use std::sync::Arc;
 pub(super) const ENTRY_BYTES: usize = 2 * size_of::<(ProducerId, Entry)>();
 /// From each of these eighths of the share on, a log takes a producer only if it has fewer than so many with lower ids.
 /// The steps reach beyond the share, because the producers that other leaders have admitted arrive later.
+///
+/// Followers take every producer. A refused one gets NOT_ENOUGH_REPLICAS, which clients retry.
 const OLDER_PRODUCERS_MAX: [(usize, usize); 3] = [(24, 0), (10, 10), (7, 100)];
 
 #[derive(Debug)]

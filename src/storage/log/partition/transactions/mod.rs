@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `unstable` and `aborted` are parts of the producer state. So they are snapshotted, recovered and truncated with it.
-//! `owner` has its methods for them. See docs/internals/transactions-in-a-log.md.
+//! `owner` has its methods for them. See docs/internals/transactions.md.
 
 pub(crate) mod aborted;
 pub(crate) mod aborted_file;

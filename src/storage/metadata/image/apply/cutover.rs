@@ -230,6 +230,8 @@ impl Change<'_> {
 
     /// Has a partition copied again in full if its tail is in the bucket. Its older objects cannot stay, because the tail
     /// has decided their transactions and compacted their keys. Called in the epoch of the cut, before its fork is noted.
+    ///
+    /// The fork keeps the true common end, so groups keep their places.
     fn cut_bucket(&mut self, id: TopicPartition) {
         let Some(entry) = self.image.tiered_tail(id).filter(|_| self.image.allows(Feature::MirrorRejoin)) else {
             return;

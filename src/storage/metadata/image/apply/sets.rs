@@ -1,6 +1,9 @@
 //! Changes the members of a set, and deletes the topics that it prunes.
 //!
 //! One command checks and deletes, so no topic is deleted after another set has declared it.
+//!
+//! For other objects, the node checks the sets just before it submits the deletion. A set that declares such an object
+//! in that moment creates it again in its next run.
 
 use super::Change;
 use crate::command::MetadataError;

@@ -134,6 +134,8 @@ impl Change<'_> {
     /// Returns the ELR of a new partition (replication.md, rule 8). No record is committed until the ISR has reached its
     /// minimum, so up to then the replicas that are away lack none. A restored partition has its records in the bucket,
     /// from where every leader goes on.
+    ///
+    /// Records that only had `acks=1` are lost if one of these replicas leads next.
     fn first_elr(&self, id: TopicPartition, topic: &str, Partition { replicas, isr, .. }: &Partition) -> Vec<BrokerId> {
         let is_below_minimum = isr.len() < self.image.effective_min_isr(topic, replicas.len());
         let is_empty = self.image.tiers.partitions.get(&id).is_none_or(|tiered| tiered.covered_end() == Offset::ZERO);
