@@ -99,7 +99,7 @@ impl Cuts {
     /// Goes on from the checkpoint of a former controller.
     pub fn after(previous: &Checkpoint, image: &Image) -> Cuts {
         let is_own = previous.contents.cluster == image.cluster_id && previous.header.index != RaftIndex(0);
-        let supplement = Some(&previous.supplement).filter(|_| is_own);
+        let supplement = is_own.then_some(&previous.supplement);
         // A copy of this cluster's data directories has the same id, but other objects.
         let has_own_objects = is_own
             && image.tiers.bucket.writers.contains(&previous.header.writer)
