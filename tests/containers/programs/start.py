@@ -2,9 +2,8 @@
 
 import sys
 
-from testcontainers.community.kafka import KafkaContainer
-
 from kafka import KafkaConsumer, KafkaProducer
+from testcontainers.community.kafka import KafkaContainer
 
 image = sys.argv[1]
 for mode, container in [("default", KafkaContainer(image)), ("kraft", KafkaContainer(image).with_kraft())]:
