@@ -7,7 +7,8 @@
 //! a browser ───────→ oidc ─→ session ─┘
 //! ```
 //!
-//! Users, tokens and ACLs come from the image. `kafka/handshake`, `kafka/login` and `kafka/authorize` call this room.
+//! Users, tokens and ACLs come from the image. `kafka/handshake`, `kafka/login` and `kafka/authorize` call this crate.
+//! `acl/permissions.rs` decides whether an operation is allowed, and `acl/authorizer.rs` caches each caller's part.
 //! `audit` keeps the trail of changes and refusals. `client_settings` reads the credentials with which commands and
 //! links log in to a cluster.
 

@@ -1,4 +1,4 @@
-//! The error of this room: bytes that are no good record batch.
+//! The error of this crate: bytes that are no good record batch.
 
 use highwater_ids::Offset;
 

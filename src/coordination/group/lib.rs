@@ -34,8 +34,8 @@
 //! image, committed before any member is told of them. Offsets are in `__consumer_offsets`. If that loses records,
 //! `lost_progress` keeps the groups from skipping any, and `inherited_losses` does so in a mirror or after a restore.
 //!
-//! Consumer, share and streams groups have the same `group_core` and the same `upkeep`: deadlines, writes and parked
-//! requests.
+//! Consumer, share and streams groups have the same `group_core` and the same `upkeep`. That expires members whose
+//! session or rebalance has timed out, and handles writes and parked requests.
 //!
 //! `error`, `effect`, `timers` and the `requests` files hold the types that many files share. `limits` and
 //! `settings` have all bounds. `memory` counts the heap of all groups, `admission` refuses more, and `dormant` is the

@@ -328,7 +328,7 @@ impl Partition {
         if self.is_truncating.load(Ordering::Acquire) { Err(PartitionError::NotHosted) } else { Ok(()) }
     }
 
-    /// Lets tests of the room look at the log, and damage it.
+    /// Lets tests of the crate look at the log, and damage it.
     pub(super) fn lock_state(&self) -> parking_lot::MutexGuard<'_, PartitionState> {
         self.state.lock()
     }

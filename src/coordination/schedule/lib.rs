@@ -9,6 +9,8 @@
 //!      └→ `transfer`: appends the records to the target, exactly once
 //! ```
 //!
+//! `records/due.rs` reads a record's due time from its headers, and `index` tells which records are due.
+//!
 //! The steps and the index are control records in the partition's log. So replication, truncation, repair, the bucket
 //! and links treat them like the records that they are about, and followers need to know nothing.
 //!

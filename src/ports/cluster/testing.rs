@@ -1,4 +1,4 @@
-//! Members and brokers for the tests of this room.
+//! Members and brokers for the tests of this crate.
 
 use highwater_ids::*;
 use highwater_metadata::command::{BrokerRegistration, Endpoint};

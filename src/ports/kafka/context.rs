@@ -38,7 +38,7 @@ pub struct Services {
     pub logins: Arc<Logins>,
     pub registry: Registry,
     pub client_metrics: Arc<Collector>,
-    /// State that this room keeps between requests; made by [`KafkaState::new`].
+    /// State that this crate keeps between requests; made by [`KafkaState::new`].
     pub state: KafkaState,
 }
 

@@ -1,4 +1,4 @@
-//! The state that this room keeps between requests. Clients can make it grow, so it has limits.
+//! The state that this crate keeps between requests. Clients can make it grow, so it has limits.
 
 use super::audit::commit_streaks::CommitStreaks;
 use super::catch_up::CatchUpPace;

@@ -1,4 +1,4 @@
-//! The errors of this room, one for each operation. The floors above translate them to the codes of Kafka.
+//! The errors of this crate, one for each operation. The layers above translate them to the codes of Kafka.
 
 use highwater_ids::*;
 use highwater_platform::disk;

@@ -1,4 +1,4 @@
-//! Batches and logs for this room's tests.
+//! Batches and logs for this crate's tests.
 
 use super::config::LogConfig;
 use super::disk::folder::LogFolder;

@@ -1,5 +1,5 @@
-//! Names the feature that each command, intent and config needs. The matches list every variant, so a new one has to
-//! choose its level.
+//! Names the feature that each command, intent and config needs. The matches list every command and intent, so a new
+//! one has to choose its level. Add a new config to `of_config` yourself.
 
 use super::access::acl::ResourceType;
 use super::access::change::AccessChange;

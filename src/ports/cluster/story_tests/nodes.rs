@@ -1,4 +1,4 @@
-//! Several nodes in one process, with the parts that this room needs. Tests can start and kill them, and give them
+//! Several nodes in one process, with the parts that this crate needs. Tests can start and kill them, and give them
 //! other addresses.
 
 use crate::channel::Channel;
@@ -217,7 +217,7 @@ impl DirectoryFormat for NewestFormat {
     }
 }
 
-/// Starts the parts of a node that this room needs: quorum, cluster port, formation, session.
+/// Starts the parts of a node that this crate needs: quorum, cluster port, formation, session.
 async fn start_node(
     me: RaftNodeId,
     incarnation: IncarnationId,
