@@ -32,6 +32,7 @@ pub fn check_before_start(config: &QuorumConfig, format: FormatGuard) -> Members
                 return Ok(());
             }
             check_all(&ask_others(&connector, me, members).await, Level::newest())?;
+            // On a full disk, the metadata store has given a part of its reserve back by now.
             format.prepare(Level::OLDEST).await
         })
     })

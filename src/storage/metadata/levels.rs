@@ -162,8 +162,8 @@ pub fn skipped_release(node: i32, version: &str) -> String {
     let (oldest, release) = (Level::OLDEST.first_release(), Level::newest().first_release());
     let runs = if version.is_empty() { format!("a release before {oldest}") } else { format!("release {version}") };
     format!(
-        "node {node} runs {runs}, and the cluster is below feature level {}. Upgrade all nodes to {oldest} and run \
-         `{FINALIZE_COMMAND}` first, or stop all nodes and start them all with {release}",
+        "node {node} runs {runs}, and the cluster or this node's data is below feature level {}. Start all nodes with \
+         {oldest} and run `{FINALIZE_COMMAND}` first, or stop all nodes and start them all with {release}",
         Level::OLDEST
     )
 }

@@ -170,8 +170,13 @@ impl RecordsService {
             return timeout(wait, reading).await.map_err(|_| Status::deadline_exceeded(silence))?;
         }
         let request = ListRecordsRequest { local_partitions, ..request.clone() };
-        let listed = self.parts.nodes.call(leader, rpc::records::LIST, request, CallTerms::wait(wait).large_response());
-        Ok(Page::of_response(query, listed.await.map_err(|error| leaders::failure(&error, &silence))?))
+        let (terms, is_filtered) = (CallTerms::wait(wait).large_response(), !request.filter.is_empty());
+        let listed = self.parts.nodes.call(leader, rpc::records::LIST, request, terms).await;
+        let mut listed: ListRecordsResponse = listed.map_err(|error| leaders::failure(&error, &silence))?;
+        if is_filtered && listed.unsearched.is_none() {
+            listed.problems.push(format!("broker {leader} runs release 0.5, whose filter may miss records"));
+        }
+        Ok(Page::of_response(query, listed))
     }
 }
 
