@@ -25,7 +25,9 @@ TOO_BIG = {"sidecars": [DEBIAN | {"name": "big", "resources": {"requests": {"mem
 def copy_chart(commit, directory):
     """Copies the chart and its manual from a commit, or without one from the working tree."""
     source = f'git -C "$REPOSITORY" archive {commit}' if commit else 'tar -C "$REPOSITORY" -c'
-    sh(f"mkdir -p {directory}; {source} {CHART} {MANUAL} | tar -x -C {directory}")
+    sh(f"mkdir -p {directory}; {source} {CHART} docs | tar -x -C {directory}")
+    # Release 0.5 has the page at another path.
+    sh(f"cd {directory}; [ -e {MANUAL} ] || install -D docs/deploy/kubernetes.md {MANUAL}")
 
 
 def type_in(name):
