@@ -226,7 +226,7 @@ fn each_vulnerability_in_the_manual_names_a_test_that_exists() {
     for row in rows {
         assert!(row.contains("[`"), "no test is named in: {row}");
         for link in row.split("[`").skip(1) {
-            let (test, file) = link.split(')').next().and_then(|link| link.split_once("`](../")).expect("a link");
+            let (test, file) = link.split(')').next().and_then(|link| link.split_once("`](../../../")).expect("a link");
             assert!(source(file).contains(&format!("#[test]\nfn {test}()")), "{file} has no test {test}");
         }
     }
