@@ -8,13 +8,14 @@ use highwater::metadata::image::Image;
 use highwater::metadata::image::layout::{decode_image, encode_image};
 use highwater::metadata::intent::{Intent, IntentAnswer};
 use highwater::metadata::raft::election_state::{PreVote, PreVoteAnswer};
-use highwater::metadata::raft::types::{RaftNodeId, RaftTypes, decode_message, encode_message};
+use highwater::metadata::raft::messages::{AppendEntriesResponse, InstallSnapshotRequest, VoteRequest};
+use highwater::metadata::raft::types::{RaftTypes, decode_message, encode_message};
 use highwater::wire::compaction::{FollowerCompaction, LeaderCompaction};
 use highwater::wire::markers::{self, MarkerFacts};
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use openraft::raft::*;
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -27,10 +28,10 @@ const DECODERS: &[fn(&[u8]) -> bool] = &[
     message::<IntentAnswer>,
     message::<BrokerRegistration>,
     message::<AppendEntriesRequest<RaftTypes>>,
-    message::<AppendEntriesResponse<RaftNodeId>>,
-    message::<VoteRequest<RaftNodeId>>,
-    message::<VoteResponse<RaftNodeId>>,
-    message::<InstallSnapshotRequest<RaftTypes>>,
+    message::<AppendEntriesResponse>,
+    message::<VoteRequest>,
+    message::<VoteResponse<RaftTypes>>,
+    message::<InstallSnapshotRequest>,
     message::<PreVote>,
     message::<PreVoteAnswer>,
 ];

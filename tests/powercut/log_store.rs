@@ -6,10 +6,10 @@
 use highwater::metadata::command::Command;
 use highwater::metadata::raft::log_store::LogStore;
 use highwater::metadata::raft::reserve::Reserve;
-use highwater::metadata::raft::types::{Entry, LogId, RaftNodeId};
+use highwater::metadata::raft::types::{Entry, LeaderId, LogId, RaftNodeId};
 use highwater::platform::disk::free_space::FreeSpace;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
-use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader};
+use openraft::{EntryPayload, RaftLogReader};
 use powercut::Policy;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ const FOLDER: &str = "HIGHWATER_TEST_LOG_STORE";
 const PLAN: &str = "HIGHWATER_TEST_PLAN";
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(1, RaftNodeId::default()), index)
+    LogId::new(LeaderId { term: 1, node_id: RaftNodeId::default() }, index)
 }
 
 /// Returns the entry for an index. Each index has its own content, of about `bytes` bytes.
@@ -114,7 +114,7 @@ impl Disk {
         let last = state.last_log_id.expect("entries").index;
         assert!(last >= durable, "entry {durable} was durable, and the log ends with {last}");
         let first = state.last_purged_log_id.map_or(0, |id| id.index + 1);
-        let entries = store.try_get_log_entries(first..=last).await.expect("readable");
+        let entries = store.get_log_reader().await.try_get_log_entries(first..=last).await.expect("readable");
         assert_eq!(entries.len() as u64, last + 1 - first, "no entry is missing");
         for (index, found) in (first..).zip(entries) {
             assert!(found == entry(index, self.entry_bytes), "entry {index} has changed");

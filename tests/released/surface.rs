@@ -9,13 +9,11 @@ use highwater::metadata::command::{Answer, Command};
 use highwater::metadata::image::Image;
 use highwater::metadata::intent::{Intent, IntentAnswer};
 use highwater::metadata::raft::election_state::{PreVote, PreVoteAnswer};
+use highwater::metadata::raft::messages::{AppendEntriesResponse, InstallSnapshotRequest, PieceOutcome, VoteRequest};
 use highwater::metadata::raft::types;
 use highwater::telemetry;
 use highwater::wire::apis;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
@@ -283,13 +281,12 @@ pub fn metrics() -> Lines {
 
 /// Lists the fields of all types in the metadata log, in snapshots, and in messages between nodes.
 pub fn layout() -> Lines {
-    type Sent<A> = Result<A, openraft::error::InstallSnapshotError>;
     let mut lines = Lines::new();
     trace::<(Command, Answer, Intent, IntentAnswer)>(&mut lines);
-    trace::<(Image, types::SnapshotMeta, types::Entry, types::Vote)>(&mut lines);
-    trace::<(AppendEntriesRequest<types::RaftTypes>, AppendEntriesResponse<types::RaftNodeId>)>(&mut lines);
-    trace::<(VoteRequest<types::RaftNodeId>, VoteResponse<types::RaftNodeId>, PreVote, PreVoteAnswer)>(&mut lines);
-    trace::<(InstallSnapshotRequest<types::RaftTypes>, Sent<InstallSnapshotResponse<types::RaftNodeId>>)>(&mut lines);
+    trace::<(Image, types::Entry, types::Vote)>(&mut lines);
+    trace::<(AppendEntriesRequest<types::RaftTypes>, AppendEntriesResponse)>(&mut lines);
+    trace::<(VoteRequest, VoteResponse<types::RaftTypes>, PreVote, PreVoteAnswer)>(&mut lines);
+    trace::<(InstallSnapshotRequest, PieceOutcome)>(&mut lines);
     lines
 }
 

@@ -235,8 +235,7 @@ impl Liveness {
     }
 
     /// Fences brokers whose session expired. `quorum_ack_age` is the time since a majority last answered this leader;
-    /// `None` if none has yet. A leader that restarts alone goes on leading, and must not judge brokers that it cannot
-    /// hear.
+    /// `None` if none has yet. A leader without a majority must not judge brokers that it cannot hear.
     pub fn tick(&mut self, now: Instant, image: &Image, quorum_ack_age: Option<Duration>) -> Vec<Effect> {
         if !self.active {
             return Vec::new();

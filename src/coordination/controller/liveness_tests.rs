@@ -210,8 +210,7 @@ fn without_a_quorum_clocks_do_not_run() {
     story.expect(&[]);
 }
 
-/// The restarted controller leads on in its old term. Every node that it dials may be the one that still has the
-/// others.
+/// Every node that the controller dials may be the one that still has the others.
 #[test]
 fn a_controller_restarted_alone_fences_nobody_before_a_majority_answers() {
     let mut story = Story::new(&[1, 2, 3]);

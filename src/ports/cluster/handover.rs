@@ -1,8 +1,9 @@
 //! Hands the leadership over when the controller has lost its vote, or it is far slower than the other voters.
 //!
-//! openraft 0.9 has no leader transfer, and a leader that became a learner leads on for ever. A voter that hears a
-//! leader refuses its vote to others, but not once it has campaigned itself. So the remaining voters are asked to
-//! campaign one after another. The highest id comes last: its vote is the highest of the term, so the others grant it.
+//! A leader that became a learner leads on for ever, and voters of release 0.5 lack openraft's leader transfer. A voter
+//! that hears a leader refuses its vote to others, but not once it has campaigned itself. So the remaining voters are
+//! asked to campaign one after another. The highest id comes last: its vote is the highest of the term, so the others
+//! grant it.
 //!
 //! ```text
 //! leader, no voter ─→ Campaign: voter 2 (refused by 3) ─→ Campaign: voter 3 ─→ 2 grants it ─→ 3 leads

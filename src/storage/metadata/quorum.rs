@@ -37,7 +37,7 @@ use super::raft::recovery_files;
 use super::raft::reserve::Reserve;
 use super::raft::server::RaftService;
 use super::raft::snapshot::SnapshotStore;
-use super::raft::state_machine::StateMachine;
+use super::raft::state_machine::{Raft, StateMachine};
 use super::raft::types::*;
 use super::update::Updates;
 use futures::future::BoxFuture;
@@ -47,10 +47,10 @@ use highwater_platform::disk::free_space::FreeSpace;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::{clock, threads};
 use highwater_proto::cluster::Order;
-use openraft::StorageHelper;
-use openraft::error::Fatal;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::{RaftLogReader, StorageHelper};
 use parking_lot::Mutex;
+use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -98,8 +98,6 @@ struct Core {
     connector: Connector,
     stopping: AtomicBool,
     started: Instant,
-    /// The end of the log when this node started.
-    log_end_at_start: Option<LogId>,
     proposals: Arc<Proposals>,
     snapshots: Arc<SnapshotStore>,
     may_rebuild: Arc<AtomicBool>,
@@ -177,15 +175,14 @@ impl Quorum {
         }
         continue_snapshots_term(&mut log, &mut machine).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let contacts = Arc::new(Contacts::default());
-        let transport =
-            Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone(), log.reader());
+        let transport = Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone());
         let reader = log.reader();
-        let log_end_at_start = reader.last_log_id()?;
         let (snapshots, trimming, may_rebuild) =
             (machine.snapshots.clone(), machine.trimming.clone(), log.may_rebuild.clone());
         let raft = Raft::new(config.me, Arc::new(raft_config()?), transport.clone(), log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
+        lead_if_alone(&raft, config.me).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let failover = Failover::start(raft.clone(), config.me, transport, reader.clone(), silence);
         let service =
             RaftService::new(raft.clone(), failover.clone(), config.me, cluster.clone(), times, last_contact.clone());
@@ -202,7 +199,6 @@ impl Quorum {
             connector: config.connector,
             stopping,
             started: clock::now(),
-            log_end_at_start,
             proposals,
             snapshots,
             may_rebuild,
@@ -310,7 +306,7 @@ impl Quorum {
                 break why.to_string();
             }
             if metrics.changed().await.is_err() {
-                break Fatal::<RaftNodeId>::Stopped.to_string();
+                break Fatal::Stopped.to_string();
             }
         };
         if self.core.stopping.load(Ordering::Acquire) { std::future::pending().await } else { why }
@@ -323,7 +319,7 @@ impl Quorum {
         if !self.status().members.iter().any(|m| m.voter && m.node == me) {
             return Err(MembershipError::Refused(format!("{me} is not a voter")));
         }
-        self.core.raft.trigger().elect().await.map_err(|e| MembershipError::Fatal(e.to_string()))
+        self.core.raft.trigger().elect(false).await.map_err(|e| MembershipError::Fatal(e.to_string()))
     }
 
     /// Stops the Raft core. The folder's lock is released a moment after the last clone is gone.
@@ -343,11 +339,19 @@ impl Quorum {
 
 /// Gives a node that begins with a recovered snapshot the term of that snapshot. Every other node has stored a vote before
 /// its first entry.
-async fn continue_snapshots_term(log: &mut LogStore, machine: &mut StateMachine) -> Result<(), StorageError> {
-    match (log.read_vote().await?, machine.applied_state().await?.0) {
+async fn continue_snapshots_term(log: &mut LogStore, machine: &mut StateMachine) -> io::Result<()> {
+    match (log.reader().read_vote().await?, machine.applied_state().await?.0) {
         (None, Some(LogId { leader_id, .. })) => log.save_vote(&Vote::new(leader_id.term, leader_id.node_id)).await,
         _ => Ok(()),
     }
+}
+
+/// Elects the only voter at once, because it has nobody to wait for.
+async fn lead_if_alone(raft: &Raft, me: RaftNodeId) -> Result<(), Fatal> {
+    if raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me])).await? {
+        raft.trigger().elect(false).await?;
+    }
+    Ok(())
 }
 
 /// Notes the leader's own contact with a majority, and stores the last contact of any node now and then.
@@ -377,7 +381,7 @@ async fn follow_leadership(core: Arc<Core>) {
             let metrics = metrics.borrow_and_update();
             core.contacts.set_voters(core.me, metrics.membership_config.membership().get_joint_config());
             note_caught_up(&core.contacts, &metrics);
-            Leadership::of(&metrics, core.me, core.log_end_at_start)
+            Leadership::of(&metrics, core.me)
         };
         let before = *core.leadership.borrow();
         if now != before {
@@ -398,7 +402,7 @@ async fn follow_leadership(core: Arc<Core>) {
 }
 
 /// On the leader: notes which peers hold all of its log. The metrics change at least as often as peers answer.
-fn note_caught_up(contacts: &Contacts, metrics: &openraft::RaftMetrics<RaftNodeId, RaftNode>) {
+fn note_caught_up(contacts: &Contacts, metrics: &RaftMetrics) {
     let Some(replication) = &metrics.replication else { return };
     contacts.retain(|peer| replication.contains_key(peer));
     for (peer, matched) in replication {

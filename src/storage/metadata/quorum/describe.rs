@@ -4,7 +4,7 @@ use super::Quorum;
 use super::status::{HalfWay, QuorumMember, QuorumStatus};
 use crate::raft::contacts::{CUT_OFF_AFTER, MemoryLimits};
 use crate::raft::leader_signs::LeaderSign;
-use crate::raft::types::RaftNodeId;
+use crate::raft::types::{RaftNodeId, WatchReceiver};
 use highwater_ids::*;
 use highwater_platform::clock;
 use openraft::ServerState;
@@ -15,7 +15,7 @@ impl Quorum {
     /// Returns the members and their progress. Only the leader knows how far the others are.
     pub fn status(&self) -> QuorumStatus {
         let metrics = self.core.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<RaftNodeId> = membership.voter_ids().collect();
         let matched = |node| {
@@ -86,7 +86,7 @@ impl Quorum {
     /// majority answered. Answers wait for the disk and behind each other, so the time of the way and of two flushes is
     /// taken off. A leader that is cut off does not step down, so only this age tells.
     pub fn quorum_ack_age(&self) -> Option<Duration> {
-        if self.core.raft.metrics().borrow().state != ServerState::Leader {
+        if self.core.raft.metrics().borrow_watched().state != ServerState::Leader {
             return None;
         }
         let age = self.core.contacts.quorum_age(clock::now())?;
@@ -102,7 +102,7 @@ impl Quorum {
         if lately(self.core.failover.followed_age()) {
             return None;
         }
-        if self.core.raft.metrics().borrow().state == ServerState::Leader {
+        if self.core.raft.metrics().borrow_watched().state == ServerState::Leader {
             let hint = "no majority of the controllers answers this one: check that they run and reach each other";
             return (!lately(self.quorum_ack_age())).then(|| hint.to_string());
         }
@@ -138,7 +138,7 @@ impl Quorum {
 
     /// Returns how long a message to this node takes, there and back, if that is known.
     pub fn round_trip(&self, node: BrokerId) -> Option<Duration> {
-        let members = self.core.raft.metrics().borrow().membership_config.clone();
+        let members = self.core.raft.metrics().borrow_watched().membership_config.clone();
         let folders = members.membership().nodes().map(|(member, _)| *member).filter(|member| member.node == node);
         folders.filter_map(|member| self.core.failover.round_trip(member)).max()
     }

@@ -4,6 +4,7 @@ use super::Core;
 use crate::levels::Feature;
 use crate::raft::contacts::CUT_OFF_AFTER;
 use crate::raft::trimming::{LogFacts, Trimming};
+use crate::raft::types::WatchReceiver;
 use highwater_budget::{Share, pool};
 use highwater_platform::clock;
 use parking_lot::Mutex;

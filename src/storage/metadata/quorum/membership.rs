@@ -2,11 +2,12 @@
 
 use super::Quorum;
 use super::error::MembershipError;
-use crate::raft::types::{RaftNode, RaftNodeId};
+use crate::raft::state_machine::Raft;
+use crate::raft::types::{RaftNode, RaftNodeId, RaftTypes, WatchReceiver};
 use crate::voters::rules::LEARNER_LAG_MAX;
 use highwater_ids::*;
-use openraft::ChangeMembers;
-use openraft::error::{ClientWriteError, InitializeError, RaftError};
+use openraft::errors::{ClientWriteError, InitializeError, RaftError};
+use openraft::{ChangeMembers, EntryPayload, Precondition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout as within;
@@ -101,19 +102,24 @@ impl Quorum {
     pub async fn finish_change(&self) -> Result<(), MembershipError> {
         let goal = {
             let metrics = self.core.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             metrics.membership_config.membership().get_joint_config().last().cloned()
         };
         // Nobody knows any more whether the voters that leave were to be forgotten, so they stay as learners.
         self.change(ChangeMembers::ReplaceAllVoters(goal.unwrap_or_default()), true).await
     }
 
-    /// Changes the members. A change of the voters takes two steps, and openraft makes the second only while somebody
-    /// waits for it. So a task of its own waits, even after the caller was told that the outcome is unknown.
+    /// Changes the members. A change of the voters takes two steps. A task of its own makes them, and goes on after the
+    /// caller was told that the outcome is unknown.
     async fn change(&self, change: ChangeMembers<RaftNodeId, RaftNode>, retain: bool) -> Result<(), MembershipError> {
-        use openraft::error::ChangeMembershipError as Reason;
+        use openraft::errors::ChangeMembershipError as Reason;
         let raft = self.core.raft.clone();
-        let work = tokio::spawn(async move { raft.change_membership(change, retain).await });
+        let work = tokio::spawn(async move {
+            if let ChangeMembers::ReplaceAllVoters(goal) = &change {
+                make_first_step(&raft, goal).await?;
+            }
+            raft.change_membership(change, retain).await
+        });
         let Ok(result) = within(MEMBERSHIP_TIMEOUT, work).await else {
             return Err(MembershipError::Unknown(MEMBERSHIP_TIMEOUT));
         };
@@ -123,12 +129,35 @@ impl Quorum {
             Ok(Err(RaftError::Fatal(e))) => Err(MembershipError::Fatal(e.to_string())),
             Ok(Err(RaftError::APIError(e))) => Err(match e {
                 ClientWriteError::ForwardToLeader(to) => MembershipError::NotController(to.leader_id),
-                ClientWriteError::ChangeMembershipError(Reason::InProgress(_)) => MembershipError::InProgress,
+                ClientWriteError::ChangeMembershipError(Reason::InProgress(_) | Reason::UncommittedLeaderLog(_)) => {
+                    MembershipError::InProgress
+                }
                 ClientWriteError::ChangeMembershipError(Reason::LearnerNotFound(e)) => {
                     MembershipError::NotAMember(e.node_id)
                 }
-                ClientWriteError::ChangeMembershipError(e) => MembershipError::Refused(e.to_string()),
+                ClientWriteError::PreconditionFailed(_) => MembershipError::InProgress,
+                ClientWriteError::LogEntryDiscarded(_) => MembershipError::Unknown(MEMBERSHIP_TIMEOUT),
+                e => MembershipError::Refused(e.to_string()),
             }),
         }
     }
+}
+
+/// Commits the old voters together with `goal`. openraft would skip this step for small changes. A majority of the old
+/// voters could then miss the change, and no report would show that it waits.
+pub(super) async fn make_first_step(
+    raft: &Raft,
+    goal: &BTreeSet<RaftNodeId>,
+) -> Result<(), RaftError<RaftTypes, ClientWriteError<RaftTypes>>> {
+    let now = raft.metrics().borrow_watched().membership_config.clone();
+    let nodes = BTreeMap::from_iter(now.nodes().map(|(id, node)| (*id, node.clone())));
+    // The second step refuses a goal with a node that is no member.
+    if let [old] = &now.get_joint_config()[..]
+        && old != goal
+        && let Ok(both) = openraft::Membership::new(vec![old.clone(), goal.clone()], nodes)
+    {
+        let is_unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *now.log_id() };
+        raft.append_membership(both, EntryPayload::Blank, [is_unchanged]).await?;
+    }
+    Ok(())
 }

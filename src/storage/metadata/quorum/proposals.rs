@@ -1,6 +1,6 @@
 //! Lets commands into the Raft core one at a time, and the cluster's own before those of clients.
 //!
-//! The core's queue has no bound. The core writes all commands in it, each with a flush, before it commits any of them or
+//! The core's queue is long. The core writes all commands in it, each with a flush, before it commits any of them or
 //! sends a heartbeat. So commands wait here instead.
 //!
 //! ```text
@@ -10,12 +10,13 @@
 
 use super::error::ProposeError;
 use crate::command::{Answer, Command};
-use crate::raft::types::{Raft, RaftMetrics};
+use crate::raft::state_machine::Raft;
+use crate::raft::types::{RaftMetrics, WatchReceiver};
 use highwater_ids::RaftIndex;
 use highwater_platform::clock;
 use highwater_telemetry::timings;
 use openraft::ServerState;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, RaftError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, oneshot, watch};
@@ -55,7 +56,7 @@ impl Proposals {
 
     /// The work has a task of its own, so that it keeps its permits until the core has answered.
     pub(super) async fn commit(self: Arc<Self>, command: Command, bytes: u64, timeout: Duration) -> Outcome {
-        let ((mut caller, outcome), term) = (oneshot::channel(), self.raft.metrics().borrow().current_term);
+        let ((mut caller, outcome), term) = (oneshot::channel(), self.raft.metrics().borrow_watched().current_term);
         let kib = u32::try_from(bytes.div_ceil(1_024)).unwrap_or(u32::MAX).max(COMMAND_KIB_MIN);
         tokio::spawn(async move {
             let (_permits, turn) = tokio::select! {
@@ -91,18 +92,18 @@ impl Proposals {
     async fn write(&self, command: Command, turn: impl Send, term: u64, timeout: Duration) -> Outcome {
         let (mut metrics, begun) = (self.raft.metrics(), clock::now());
         // The command was decided in `term`, and another controller may have acted since.
-        if metrics.borrow().current_term != term {
-            return Err(ProposeError::NotController(metrics.borrow().current_leader));
+        if metrics.borrow_watched().current_term != term {
+            return Err(ProposeError::NotController(metrics.borrow_watched().current_leader));
         }
         // The core takes its messages in order, so it answers this one once it has written the command.
         let pass_turn = async move {
             let _ = self.raft.with_raft_state(|_| ()).await;
             drop(turn);
         };
-        // A deposed leader may never get an answer, because a snapshot can take the entry's place.
+        // A deposed leader gets no answer while it hears no successor.
         let deposed = async move {
             let leads = |now: &RaftMetrics| now.state == ServerState::Leader && now.current_term == term;
-            drop(metrics.wait_for(|now| !leads(now)).await);
+            drop(metrics.wait_until(|now| !leads(now)).await);
             tokio::time::sleep(timeout).await;
         };
         let written = tokio::select! {
@@ -117,6 +118,8 @@ impl Proposals {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
                 Err(ProposeError::NotController(to.leader_id))
             }
+            // Another node may hold the entry, and commit it as the next leader.
+            Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(ProposeError::Unknown(timeout)),
             Err(error) => Err(ProposeError::Fatal(error.to_string())),
         }
     }

@@ -5,11 +5,11 @@ use crate::image::Image;
 use crate::image::recovering::EPOCH_JUMP;
 use crate::raft::recovery_files;
 use crate::raft::snapshot::SnapshotError;
-use crate::raft::types::{LogId, Membership, RaftNode, RaftNodeId, SnapshotMeta};
+use crate::raft::types::{LeaderId, LogId, Membership, RaftNode, RaftNodeId, SnapshotMeta, WatchReceiver};
 use highwater_ids::RaftIndex;
-use highwater_platform::{random, threads};
+use highwater_platform::threads;
 use highwater_proto::cluster::Order;
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -45,7 +45,7 @@ impl Quorum {
 
     pub async fn whole_log(&self) -> io::Result<WholeLog> {
         // The image is published before the metrics, so it is at least as new as `committed`.
-        let metrics = self.core.raft.metrics().borrow().clone();
+        let metrics = self.core.raft.metrics().borrow_watched().clone();
         let (mut image, reader) = (Image::clone(&self.image()), self.core.reader.clone());
         let reading = threads::spawn_blocking(move || {
             let (committed, mut run_ends) = (metrics.last_applied, Vec::<LogId>::new());
@@ -86,13 +86,12 @@ impl Quorum {
 
     /// Stages the first snapshot of a new history, in which this node is the only voter among `members`.
     pub async fn stage_image(&self, image: Image, members: BTreeMap<RaftNodeId, String>) -> Result<(), SnapshotError> {
-        let (me, term) = (self.core.me, self.core.raft.metrics().borrow().current_term);
-        let leader = CommittedLeaderId::new(term.saturating_add(EPOCH_JUMP.unsigned_abs().into()), me);
+        let (me, term) = (self.core.me, self.core.raft.metrics().borrow_watched().current_term);
+        let leader = LeaderId { term: term.saturating_add(EPOCH_JUMP.unsigned_abs().into()), node_id: me };
         let last_log_id = Some(LogId::new(leader, image.index.0));
         let nodes: BTreeMap<_, _> = members.into_iter().map(|(id, address)| (id, RaftNode { address })).collect();
-        let last_membership =
-            Membership::new(last_log_id, openraft::Membership::new(vec![BTreeSet::from([me])], nodes));
-        let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id: random::uuid().to_string() };
+        let membership = openraft::Membership::new(vec![BTreeSet::from([me])], nodes).map_err(io::Error::other)?;
+        let meta = SnapshotMeta { last_log_id, last_membership: Membership::new(last_log_id, membership) };
         let encoding = threads::spawn_blocking(move || recovery_files::snapshot_file(&meta, &image));
         self.stage_snapshot_file(encoding.await.map_err(io::Error::from)??).await
     }

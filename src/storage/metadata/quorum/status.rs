@@ -1,6 +1,6 @@
 //! Plain data about the quorum: its leader, its members, and how far each member's log reaches.
 
-use crate::raft::types::{LogId, RaftMetrics, RaftNodeId};
+use crate::raft::types::{RaftMetrics, RaftNodeId, Vote};
 use highwater_ids::*;
 use openraft::ServerState;
 use std::time::Duration;
@@ -15,23 +15,15 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Works out who leads, and whether this node may act as the controller. A leader that was restarted goes on
-    /// leading in its term, and entries that it had not applied may be committed. So it acts as the controller only
-    /// once it has applied everything up to `log_end_at_start`.
-    pub(super) fn of(metrics: &RaftMetrics, me: RaftNodeId, log_end_at_start: Option<LogId>) -> Leadership {
+    /// Works out who leads, and whether this node may act as the controller.
+    pub(super) fn of(metrics: &RaftMetrics, me: RaftNodeId) -> Leadership {
         let leads = metrics.running_state.is_ok()
             && metrics.state == ServerState::Leader
-            && metrics.current_leader == Some(me)
-            && metrics.vote.is_committed();
+            && metrics.vote == Vote::new_committed(metrics.current_term, me);
         // The first entry of the leader's own term is applied, and with it all that earlier terms committed.
         let own_entry_applied = metrics.last_applied.is_some_and(|id| id.leader_id == *metrics.vote.leader_id());
-        let old_log_is_applied = metrics.last_applied >= log_end_at_start;
         let leader = if metrics.running_state.is_ok() { metrics.current_leader } else { None };
-        Leadership {
-            leader,
-            term: metrics.current_term,
-            is_controller: leads && own_entry_applied && old_log_is_applied,
-        }
+        Leadership { leader, term: metrics.current_term, is_controller: leads && own_entry_applied }
     }
 }
 

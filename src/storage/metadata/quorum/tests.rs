@@ -9,7 +9,6 @@ mod slow_links;
 
 use super::*;
 use crate::command::{ConfigChange, ConfigResource};
-use futures::FutureExt;
 use highwater_platform::clock;
 use highwater_platform::disk::free_space::FreeSpace;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@ use super::applied_times::AppliedTimes;
 use super::contacts::{CUT_OFF_AFTER, Contacts, MemoryLimits};
 use super::election_state::{PreVote, PreVoteAnswer};
 use super::identity::ClusterIdentity;
-use super::log_reader::LogReader;
+use super::messages::AppendEntriesResponse;
 use super::round_trips::RoundTrips;
 use super::types::*;
 use crate::levels::Level;
@@ -16,7 +16,7 @@ use highwater_proto::cluster::DescribeRequest;
 use highwater_proto::cluster::cluster_client::ClusterClient;
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_client::RaftClient;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -49,7 +49,6 @@ pub(crate) struct Transport {
     round_trips: Arc<RoundTrips>,
     times: Arc<AppliedTimes>,
     pub(super) connector: Connector,
-    pub(super) log: LogReader,
 }
 
 impl Transport {
@@ -58,10 +57,9 @@ impl Transport {
         contacts: Arc<Contacts>,
         times: Arc<AppliedTimes>,
         connector: Connector,
-        log: LogReader,
     ) -> Transport {
         let [small_lane, bulk_lane] = [SMALL_LANE, BULK_LANE].map(|lane| Arc::new(ChannelPool::new(&connector, lane)));
-        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector, log }
+        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector }
     }
 
     /// Returns a client of one peer.
@@ -145,7 +143,7 @@ impl Caller {
         method: Method,
         request: &Q,
     ) -> Result<A, CallError> {
-        self.send(method, encode_message(request)?, Vec::new()).await
+        Ok(decode_message(&self.send(method, encode_message(request)?, Vec::new()).await?.payload)?)
     }
 
     /// Encodes an AppendEntries call, and returns the future that sends it. The call does not end before the follower
@@ -153,25 +151,32 @@ impl Caller {
     pub(super) fn append(
         &self,
         request: &AppendEntriesRequest<RaftTypes>,
-    ) -> Result<impl Future<Output = Result<AppendEntriesResponse<RaftNodeId>, CallError>> + Send + 'static, CallError>
-    {
+    ) -> Result<impl Future<Output = Result<AppendResult, CallError>> + Send + use<>, CallError> {
         let (caller, payload, is_heartbeat) = (self.clone(), encode_message(request)?, request.entries.is_empty());
         let first = request.entries.first().map_or(0, |entry| entry.log_id.index);
         let times = self.transport.times.times_from(RaftIndex(first), request.entries.len());
+        let (prev, last) = (request.prev_log_id, request.last_log_id());
         Ok(async move {
             // Note when the peer was asked. Its answer may lie here for a while, and the peer may be gone by then.
             let asked = clock::now();
-            let answer = caller.send(Method::Append, payload, times).await;
-            if answer.is_ok() {
-                caller.transport.contacts.heard(caller.target, asked);
-                let took = clock::now().saturating_duration_since(asked);
-                if is_heartbeat {
-                    caller.transport.round_trips.record(caller.target, took);
-                } else if matches!(answer, Ok(AppendEntriesResponse::Success)) {
-                    caller.transport.contacts.note_append(caller.target, took);
-                }
+            let message = caller.send(Method::Append, payload, times).await?;
+            let answer = match decode_message(&message.payload)? {
+                AppendEntriesResponse::Success => Ok(last),
+                AppendEntriesResponse::PartialSuccess(held) => Ok(held.clamp(prev, last)),
+                AppendEntriesResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+                AppendEntriesResponse::Conflict => Err(AppendError::Conflict {
+                    log_id: prev.ok_or_else(|| CodecError::Malformed("a conflict before the first entry".into()))?,
+                    hint: decode_message(&message.conflict_hint).ok().map(ConflictHint::new),
+                }),
+            };
+            caller.transport.contacts.heard(caller.target, asked);
+            let took = clock::now().saturating_duration_since(asked);
+            if is_heartbeat {
+                caller.transport.round_trips.record(caller.target, took);
+            } else if answer.is_ok() {
+                caller.transport.contacts.note_append(caller.target, took);
             }
-            answer
+            Ok(answer)
         })
     }
 
@@ -193,12 +198,7 @@ impl Caller {
         now.saturating_duration_since(self.since) > CUT_OFF_AFTER && self.transport.contacts.is_cut_off(now)
     }
 
-    async fn send<A: DeserializeOwned>(
-        &self,
-        method: Method,
-        payload: Vec<u8>,
-        applied_at_ms: Vec<i64>,
-    ) -> Result<A, CallError> {
+    async fn send(&self, method: Method, payload: Vec<u8>, applied_at_ms: Vec<i64>) -> Result<RaftMessage, CallError> {
         if self.transport.cluster.is_frozen {
             return Err(CallError::Frozen);
         }
@@ -229,9 +229,9 @@ impl Caller {
             }
             CallError::Status(self.address.clone(), Box::new(status))
         })?;
-        let RaftMessage { payload, metadata_bytes_max, logs_bytes_max, .. } = answer.into_inner();
+        let RaftMessage { metadata_bytes_max, logs_bytes_max, .. } = *answer.get_ref();
         let limits = MemoryLimits { metadata_bytes: metadata_bytes_max as usize, logs_bytes: logs_bytes_max as usize };
         self.transport.contacts.note_limits(self.target, (metadata_bytes_max > 0).then_some(limits));
-        Ok(decode_message(&payload)?)
+        Ok(answer.into_inner())
     }
 }

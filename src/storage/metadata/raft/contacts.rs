@@ -1,5 +1,5 @@
-//! When this leader sent each peer the request that the peer last answered. openraft 0.9 tells how far a peer's log is,
-//! but not when the peer said so.
+//! When this leader sent each peer the request that the peer last answered. openraft's own times would be too
+//! late, because `appends` lets the response to one heartbeat serve the next.
 
 use super::flush_time::recent_after;
 use super::types::RaftNodeId;

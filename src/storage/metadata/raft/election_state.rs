@@ -36,7 +36,7 @@ const RETRIES_DOUBLED_MAX: u32 = 4;
 const GRANT_WAIT: Duration = Duration::from_millis(300);
 const RETRY_STEP: Duration = Duration::from_millis(40);
 /// Flushes of the longest election, one after another, before the others hear the new leader. The candidate writes its
-/// vote (twice if it is outranked). A voter writes the end of its lease and its vote. The new leader writes its
+/// vote (twice if it is outranked). A voter writes its vote (twice in release 0.5). The new leader writes its
 /// leadership and its first entry. On a slow disk this takes longer than all the other waits here. It has to be waited
 /// for, because an election that is overtaken by the next one elects nobody.
 const ELECTION_FLUSHES: u32 = 6;
@@ -92,6 +92,8 @@ pub(crate) struct View {
     /// The log entry with that list, and whether it is committed.
     pub members_at: Option<LogId>,
     pub members_committed: bool,
+    /// Whether this node votes by its newest committed list.
+    pub had_vote: bool,
 }
 
 impl View {
@@ -142,8 +144,6 @@ pub(crate) struct ElectionState {
     election: Option<Instant>,
     /// The candidate that this voter last let campaign.
     granted: Option<Grant>,
-    /// The vote under which this voter last gave its lease up, so that it does so only once.
-    given_up: Option<Vote>,
     /// True while this voter asks for pre-votes.
     asking: bool,
     /// Campaigns since this voter last heard a leader.
@@ -176,7 +176,6 @@ impl ElectionState {
             not_before: now,
             election: None,
             granted: None,
-            given_up: None,
             asking: false,
             campaigns: 0,
             last_checked: now,
@@ -231,7 +230,8 @@ impl ElectionState {
         }
         let votes = view.is_voter(self.me);
         self.voted |= votes;
-        if !votes || view.leader == Some(self.me) || self.is_removed(view) {
+        // Until the loss of its vote is committed, the others may need this node, and its log may be the longest.
+        if !(votes || view.had_vote) || view.leader == Some(self.me) || self.is_outdated(view) {
             return None;
         }
         let place = view.place(self.me);
@@ -256,7 +256,11 @@ impl ElectionState {
     /// from another voter. It becomes a member again when it joins.
     pub(crate) fn is_removed(&self, view: &View) -> bool {
         let left = self.voted && view.members_at.is_some() && !view.is_member;
-        left || (self.outdated_members_at.is_some() && self.outdated_members_at == view.members_at)
+        left || self.is_outdated(view)
+    }
+
+    fn is_outdated(&self, view: &View) -> bool {
+        self.outdated_members_at.is_some() && self.outdated_members_at == view.members_at
     }
 
     /// Notes that a campaign begins. The next try waits for its outcome.
@@ -350,17 +354,6 @@ impl ElectionState {
         self.not_before = self.not_before.max(until);
     }
 
-    /// Whether to give up the lease on the leader of `current`, because this voter promised `candidate` its vote. True
-    /// only once for each lease.
-    pub(crate) fn gives_up_lease(&mut self, candidate: RaftNodeId, current: Vote, now: Instant) -> bool {
-        let promised = self.promised(candidate, now);
-        if !promised || self.given_up == Some(current) {
-            return false;
-        }
-        self.given_up = Some(current);
-        true
-    }
-
     fn promised(&self, candidate: RaftNodeId, now: Instant) -> bool {
         self.granted.is_some_and(|grant| {
             let election = grant.flush * ELECTION_FLUSHES + grant.round_trip * ELECTION_ROUND_TRIPS;
@@ -369,11 +362,13 @@ impl ElectionState {
         })
     }
 
-    /// Notes that `candidate` asks for the vote that it was promised. The vote is about to be written.
-    pub(crate) fn note_vote_request(&mut self, candidate: RaftNodeId, now: Instant) {
-        if self.promised(candidate, now) {
+    /// Notes that `candidate` asks for the vote. Returns whether that was promised, and so is about to be written.
+    pub(crate) fn note_vote_request(&mut self, candidate: RaftNodeId, now: Instant) -> bool {
+        let is_promised = self.promised(candidate, now);
+        if is_promised {
             self.election = Some(now);
         }
+        is_promised
     }
 
     /// Whether this voter should leave the election to a stronger candidate that it promised its vote a moment ago.

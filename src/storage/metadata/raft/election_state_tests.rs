@@ -2,14 +2,13 @@
 
 use super::*;
 use highwater_platform::clock;
-use openraft::LeaderId;
 
 fn id(node: u64) -> RaftNodeId {
     RaftNodeId::from(node)
 }
 
 fn log(term: u64, index: u64) -> Option<LogId> {
-    Some(LogId::new(LeaderId::new(term, id(1)), index))
+    Some(LogId::new(LeaderId { term, node_id: id(1) }, index))
 }
 
 /// A voter's story on a clock of its own, in milliseconds from its start.
@@ -109,7 +108,7 @@ fn a_candidate_is_refused_while_the_leader_is_heard() {
     let lives = story.state.pre_vote_decision(&story.view, &asked, log(1, 9), Some(id(1)), story.at(210));
     assert_eq!(lives, PreVoteDecision::Answer(PreVoteAnswer::LeaderLives));
     let now = story.at(211);
-    assert!(!story.state.gives_up_lease(id(3), Vote::new_committed(1, id(1)), now));
+    assert!(!story.state.promised(id(3), now));
 }
 
 #[test]
@@ -117,14 +116,10 @@ fn a_candidate_gets_the_pre_vote_once_the_leader_is_gone_or_silent() {
     let mut story = Story::of(2, 3, Some(1));
     story.state.note_leader_gone(id(1), story.at(10));
     assert_eq!(story.asked_by(3, log(1, 9), log(1, 9), 11), GRANTED);
-    let (leader, now, later) = (Vote::new_committed(1, id(1)), story.at(11), story.at(600));
-    assert!(!story.state.gives_up_lease(id(1), leader, now), "the vote was promised to candidate 3");
-    assert!(!story.state.gives_up_lease(id(3), leader, later), "the promise has expired");
-    assert!(story.state.gives_up_lease(id(3), leader, now));
-    assert!(
-        !story.state.gives_up_lease(id(3), leader, now),
-        "only once, because a second campaign would outrank the candidate"
-    );
+    let (now, later) = (story.at(11), story.at(600));
+    assert!(!story.state.promised(id(1), now), "the vote was promised to candidate 3");
+    assert!(!story.state.promised(id(3), later), "the promise has expired");
+    assert!(story.state.promised(id(3), now));
     assert_eq!(story.due(12), Some(351), "its own campaign waits for the outcome of that election");
 
     let mut silent = Story::of(2, 3, Some(1));
@@ -262,8 +257,8 @@ fn voters_far_apart_wait_for_each_others_messages() {
     );
     voter.state.note_leader_gone(id(1), voter.at(391));
     assert_eq!(voter.asked_by(3, log(1, 9), log(1, 9), 392), GRANTED);
-    let (leader, late) = (Vote::new_committed(1, id(1)), voter.at(392 + 900));
-    assert!(voter.state.gives_up_lease(id(3), leader, late), "the vote may take this long to be asked for");
+    let late = voter.at(392 + 900);
+    assert!(voter.state.promised(id(3), late), "the vote may take this long to be asked for");
 }
 
 #[test]

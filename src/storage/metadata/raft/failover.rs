@@ -4,21 +4,20 @@
 //! Each voter keeps one idle TCP connection to the leader. However the leader's process dies, the connection closes
 //! within a millisecond. If a dial is then refused, that is proof enough to campaign.
 //!
-//! A voter has a lease on its leader. While the lease lasts, openraft refuses every candidate. The voter can give up
-//! the lease only by campaigning itself. So a voter that promised its vote campaigns before it answers the real vote
-//! request. openraft orders the votes of one term by node id. So if a voter with a higher id promised its vote, the
-//! candidate must raise its term once more to win.
+//! A voter has a lease on its leader, and refuses every candidate while the lease lasts. It gives the lease up for a
+//! candidate that it promised its vote. A voter of release 0.5 does that by campaigning itself, and openraft orders the
+//! votes of one term by node id. So if a voter with a higher id promised its vote, the candidate raises its term once more.
 
 use super::client::{PreVoteError, Transport};
 use super::election_state::*;
 use super::leader_signs::{LeaderSign, LeaderSigns};
 use super::log_store::{LogReader, LogStoreError};
+use super::state_machine::Raft;
 use super::types::*;
 use futures::stream::{FuturesUnordered, StreamExt};
 use highwater_platform::network;
 use highwater_platform::{clock, probe};
 use openraft::ServerState;
-use openraft::error::Fatal;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +36,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const MEASURE_EVERY: Duration = Duration::from_millis(500);
 /// The pause before the idle connection to the leader is made again.
 const RECONNECT: Duration = Duration::from_millis(50);
+
+/// A voter's lease ends this long after it has last followed a leader. Only a candidate without a promise waits for that.
+const LEASE: Duration = Duration::from_secs(5);
 
 /// Cheap to clone. All clones share one voter's state.
 #[derive(Clone)]
@@ -75,15 +77,13 @@ impl Failover {
 
     /// Notes a message that a leader sent under this vote.
     pub(crate) fn heard_leader(&self, vote: &Vote) {
-        let current = self.raft.metrics().borrow().vote;
+        let current = self.raft.metrics().borrow_watched().vote;
         if *vote >= current {
             let now = clock::now();
             let mut election_state = self.election_state.lock();
             election_state.heard_leader(now);
             election_state.patience.note_message(*vote, now);
-            if let Some(leader) = vote.leader_id().voted_for() {
-                self.signs.note(leader.node, LeaderSign { at: now, is_closed: false });
-            }
+            self.signs.note(vote.leader_id.node_id.node, LeaderSign { at: now, is_closed: false });
         }
     }
 
@@ -131,30 +131,22 @@ impl Failover {
         }
     }
 
-    /// Prepares the answer to a real vote request. If this voter promised the candidate its vote, it gives up its lease
-    /// on the old leader.
-    pub(crate) async fn prepare_vote(&self, candidate: &Vote) -> Result<(), Fatal<RaftNodeId>> {
-        let Some(to) = candidate.leader_id().voted_for() else { return Ok(()) };
-        // openraft's metrics lag behind while the core writes a vote. So the election state remembers that the lease
-        // was given up.
-        let current = self.raft.metrics().borrow().vote;
-        let leased = current.is_committed() && current.leader_id().voted_for() != Some(to);
+    /// Prepares the answer to a real vote request. Returns this voter's present vote if it gives up its lease on that
+    /// leader. openraft then treats the election as one that the leader has asked for.
+    pub(crate) fn prepare_vote(&self, candidate: &Vote) -> Option<Vote> {
         let (view, now) = (self.view(), clock::now());
-        let gives_up = {
+        let is_promised = {
             let mut election_state = self.election_state.lock();
             election_state.delay_campaign(&view, now);
-            election_state.note_vote_request(to, now);
-            leased && *candidate > current && election_state.gives_up_lease(to, current, now)
+            election_state.note_vote_request(candidate.leader_id.node_id, now)
         };
-        if gives_up {
-            self.raft.trigger().elect().await?;
-        }
-        Ok(())
+        let gives_up = is_promised || self.followed_age().is_none_or(|age| age > LEASE);
+        gives_up.then(|| self.raft.metrics().borrow_watched().vote)
     }
 
     fn view(&self) -> View {
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let leads = metrics.state == ServerState::Leader;
         let members = &metrics.membership_config;
         let others = members.membership().voter_ids().filter(|voter| *voter != self.me);
@@ -166,6 +158,7 @@ impl Failover {
             is_member: members.membership().get_node(&self.me).is_some(),
             members_at: *members.log_id(),
             members_committed: *members.log_id() <= metrics.last_applied,
+            had_vote: metrics.committed_membership_config.voter_ids().any(|voter| voter == self.me),
         }
     }
 
@@ -174,7 +167,7 @@ impl Failover {
     }
 
     fn address(&self, node: RaftNodeId) -> Option<String> {
-        let members = self.raft.metrics().borrow().membership_config.clone();
+        let members = self.raft.metrics().borrow_watched().membership_config.clone();
         members.membership().get_node(&node).map(|n| n.address.clone())
     }
 
@@ -225,14 +218,14 @@ impl Failover {
                 () = tokio::time::sleep(wait) => {}
                 () = self.changed.notified() => {}
             }
-            if self.raft.metrics().borrow().running_state.is_err() {
+            if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
         }
     }
 
     /// Asks the other voters for pre-votes, and stands for election if a majority would vote for this node.
-    async fn campaign(&self, view: &View, began: Instant) -> Result<(), Fatal<RaftNodeId>> {
+    async fn campaign(&self, view: &View, began: Instant) -> Result<(), Fatal> {
         let last_log_id = match self.log.last_log_id() {
             Ok(last_log_id) => last_log_id,
             Err(error) => {
@@ -281,7 +274,7 @@ impl Failover {
         let outranked = granted.iter().any(|voter| *voter > self.me);
         logging::info!(after = ?clock::now().saturating_duration_since(began), ?granted, "this node campaigns");
         for _ in 0..if outranked { 2 } else { 1 } {
-            self.raft.trigger().elect().await?;
+            self.raft.trigger().elect(false).await?;
         }
         Ok(())
     }
@@ -289,10 +282,10 @@ impl Failover {
     /// Keeps an idle connection to the leader, and dials the leader when that breaks.
     async fn watch_leader(self) {
         loop {
-            if self.raft.metrics().borrow().running_state.is_err() {
+            if self.raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            let leader = leader_to_watch(&self.raft.metrics().borrow(), self.me);
+            let leader = leader_to_watch(&self.raft.metrics().borrow_watched(), self.me);
             let Some((leader, address)) = leader.and_then(|l| Some((l, self.address(l)?))) else {
                 self.await_other_leader(leader).await;
                 continue;
@@ -334,8 +327,8 @@ impl Failover {
 
     /// Measures the round trips to the other voters. A leader learns those to all members from its heartbeats.
     async fn measure_round_trips(self) {
-        while self.raft.metrics().borrow().running_state.is_ok() {
-            let members = self.raft.metrics().borrow().membership_config.clone();
+        while self.raft.metrics().borrow_watched().running_state.is_ok() {
+            let members = self.raft.metrics().borrow_watched().membership_config.clone();
             let members = members.membership();
             self.transport.round_trips().retain(|peer| members.get_node(peer).is_some());
             let voters: BTreeSet<RaftNodeId> = members.voter_ids().collect();
@@ -351,7 +344,7 @@ impl Failover {
     /// Resolves when this node is to watch another leader than `than`, or when the Raft core ends.
     async fn await_other_leader(&self, than: Option<RaftNodeId>) {
         let mut metrics = self.raft.metrics();
-        let changed = metrics.wait_for(|now| leader_to_watch(now, self.me) != than || now.running_state.is_err());
+        let changed = metrics.wait_until(|now| leader_to_watch(now, self.me) != than || now.running_state.is_err());
         let _ = changed.await;
     }
 }
@@ -381,7 +374,7 @@ mod tests {
         let nodes: BTreeMap<_, _> = ids.into_iter().map(|id| (id, RaftNode::default())).collect();
         let mut metrics = RaftMetrics::new_initial(one);
         assert_eq!(leader_to_watch(&metrics, one), None, "nobody leads");
-        let membership = openraft::Membership::new(vec![BTreeSet::from([one, two])], nodes);
+        let membership = openraft::Membership::new(vec![BTreeSet::from([one, two])], nodes).unwrap();
         metrics.membership_config = Arc::new(Membership::new(None, membership));
         metrics.current_leader = Some(two);
         assert_eq!([one, two, learner].map(|me| leader_to_watch(&metrics, me)), [Some(two), None, None]);

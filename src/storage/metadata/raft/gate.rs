@@ -1,6 +1,6 @@
 //! Lets one request at a time into the Raft core.
 //!
-//! The core takes requests from a queue without a bound, and takes none while it writes to the disk. A caller that
+//! The core takes requests from a long queue, and takes none while it writes to the disk. A caller that
 //! gives up and asks again would leave every copy of its request in that queue. So requests wait here instead. A
 //! request goes when its caller goes, and a newer request replaces the one that waits.
 

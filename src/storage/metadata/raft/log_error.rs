@@ -30,6 +30,13 @@ pub enum LogStoreError {
     Lossy(String),
 }
 
+/// openraft takes only this kind of error.
+impl From<LogStoreError> for io::Error {
+    fn from(error: LogStoreError) -> io::Error {
+        io::Error::other(error)
+    }
+}
+
 impl LogStoreError {
     /// Notes a failed write in `dir` as a loss, unless the disk was only full. A full disk takes nothing more, but keeps
     /// the data that it took. Any other failure may have lost earlier data. Returns the error to report.

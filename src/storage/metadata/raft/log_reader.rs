@@ -5,18 +5,16 @@ use super::key_value::KeyValueStore;
 use super::log_error::LogStoreError;
 use super::types::*;
 use crate::encoding::decode_from;
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader};
+use openraft::RaftLogReader;
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 /// Bytes of an entry in one value. With the entry's length before part 0, a value stays below 4 KiB.
 pub(super) const PART_BYTES: usize = 4_000;
-
-/// Entries of one AppendEntries.
-const APPEND_ENTRIES_MAX: u64 = 256;
 
 pub(super) const VOTE: &[u8] = b"mvote";
 pub(super) const COMMITTED: &[u8] = b"mcommitted";
@@ -29,8 +27,6 @@ pub struct LogReader {
     /// The first index that is not purged. Invariant: entries below it are never read, though some may still be there.
     pub(super) first: Arc<AtomicU64>,
     pub(super) flushes: Arc<FlushTime>,
-    /// The error of a read for a follower. openraft gets it at its next read, and ends the node.
-    pub(super) failure: Arc<OnceLock<StorageError>>,
 }
 
 impl LogReader {
@@ -61,35 +57,6 @@ impl LogReader {
     /// Returns the entries from `start` on that are not purged.
     pub(crate) fn entries_from(&self, start: u64) -> Result<Vec<Entry>, LogStoreError> {
         self.scan(start, u64::MAX, usize::MAX).map(entries_of)
-    }
-
-    /// Returns the first entries in `start..end`, as many as one AppendEntries takes.
-    pub(super) fn first_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, LogStoreError> {
-        self.scan(start, end.min(start + APPEND_ENTRIES_MAX), APPEND_BYTES_MAX).map(entries_of)
-    }
-
-    /// Returns the previous id and the entries of one AppendEntries. They begin behind `prev`, and among the `reach`
-    /// entries up to `last`. Returns `None` if the log has lost `prev` or `last`, as that of a deposed leader can.
-    pub(super) fn to_send(&self, prev: Option<LogId>, last: LogId, reach: u64) -> Option<(Option<LogId>, Vec<Entry>)> {
-        let next = prev.map_or(0, |prev| prev.index + 1);
-        let start = next.max((last.index + 1).saturating_sub(reach));
-        let read = || -> Result<_, LogStoreError> {
-            let before = start.checked_sub(1).map_or(Ok(None), |index| self.log_id_at(index))?;
-            let entries = self.first_entries(start, last.index + 1);
-            // A truncation begins at the end of the log, and a purge raises `first` before it deletes.
-            let is_unchanged = self.log_id_at(last.index)? == Some(last) && self.first.load(Ordering::Acquire) <= next;
-            if !is_unchanged || (start == next && before.is_some() && before != prev) {
-                return Ok(None);
-            }
-            let before = if start == next { prev } else { Some(before.ok_or(LogStoreError::Torn(start - 1))?) };
-            match entries? {
-                entries if entries.first().is_some_and(|first| first.log_id.index == start) => {
-                    Ok(Some((before, entries)))
-                }
-                _ => Err(LogStoreError::Torn(start)),
-            }
-        };
-        read().map_err(|error| self.failure.get_or_init(|| read_error(error))).ok()?
     }
 
     /// Returns the id of an entry that is not purged. The id stands at the beginning of the entry's bytes.
@@ -160,10 +127,6 @@ pub(super) fn read_meta<T: serde::de::DeserializeOwned>(
     decode(&bytes, PART_BYTES).map(Some).map_err(|source| LogStoreError::Meta { what, source })
 }
 
-pub(super) fn read_error(e: LogStoreError) -> StorageError {
-    StorageIoError::read_logs(AnyError::new(&e)).into()
-}
-
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(n) => *n,
@@ -183,21 +146,26 @@ fn entries_of(scanned: Vec<(usize, Entry)>) -> Vec<Entry> {
 }
 
 impl RaftLogReader<RaftTypes> for LogReader {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let (start, end) = bounds(&range);
-        self.scan(start, end, usize::MAX).map(entries_of).map_err(read_error)
+        Ok(entries_of(self.scan(start, end, usize::MAX)?))
     }
 
-    /// Returns only a stand-in with the id of the last entry. openraft calls this for every try of every AppendEntries,
-    /// and looks at nothing else. `appends` reads the entries that it really sends.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        if let Some(failure) = self.failure.get() {
-            return Err(failure.clone());
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(read_meta(&*self.db, "vote", VOTE)?)
+    }
+
+    /// Returns as many entries as one AppendEntries takes. A leader that was just deposed may read while its log is
+    /// truncated, and openraft then drops the entries. A truncation begins at the end of the log.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let last_id = || self.log_id_at(end.saturating_sub(1));
+        let last = last_id()?;
+        match self.scan(start, end, APPEND_BYTES_MAX) {
+            Err(_) if last.is_none() || last_id()? != last => Ok(Vec::new()),
+            scanned => Ok(entries_of(scanned?)),
         }
-        let last = if start < end { self.log_id_at(end - 1).map_err(read_error)? } else { None };
-        Ok(Vec::from_iter(last.map(|log_id| Entry { log_id, payload: EntryPayload::Blank })))
     }
 }

@@ -13,7 +13,7 @@ use super::flush_time::FlushTime;
 use super::key_value::{KeyValueStore, WriteBatch};
 pub use super::log_error::LogStoreError;
 pub use super::log_reader::LogReader;
-use super::log_reader::{COMMITTED, PART_BYTES, PURGED, VOTE, index_of, key, read_error, read_meta};
+use super::log_reader::{COMMITTED, PART_BYTES, PURGED, VOTE, index_of, key, read_meta};
 use super::log_writer::{Committed, DiskWriter, Job, WRITE_BATCH_BYTES};
 use super::reserve::Reserve;
 use super::simulated_store::SimulatedStore;
@@ -24,10 +24,9 @@ use super::types::*;
 use highwater_platform::simulated;
 use highwater_platform::threads::inbox::{self, Sender};
 use highwater_platform::threads::worker;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, LogState, OptionalSend, RaftLogReader};
-use std::fmt::Debug;
-use std::ops::RangeBounds;
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogIdOptionExt, LogState};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -72,7 +71,7 @@ impl LogStore {
         let writer = DiskWriter::new(dir.to_path_buf(), db.clone(), jobs, first.clone(), committed.clone());
         let may_rebuild = writer.may_rebuild.clone();
         worker::start("raft-log", disk.signal(), writer)?;
-        let reader = LogReader { db, first, flushes, failure: Arc::default() };
+        let reader = LogReader { db, first, flushes };
         let store = LogStore { reader, disk, committed, may_rebuild, snapshot_end: None };
         // An earlier run may have ended before it had deleted everything.
         store.send(Job::Purge)?;
@@ -127,104 +126,82 @@ impl LogStore {
     }
 }
 
-fn write_error(e: LogStoreError) -> StorageError {
-    StorageIoError::write_logs(AnyError::new(&e)).into()
-}
-
-impl RaftLogReader<RaftTypes> for LogStore {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
-        self.reader.try_get_log_entries(range).await
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.reader.first_entries(start, end).map_err(read_error)
-    }
-}
-
 impl RaftLogStorage<RaftTypes> for LogStore {
     type LogReader = LogReader;
 
-    async fn get_log_state(&mut self) -> Result<LogState<RaftTypes>, StorageError> {
-        let purged: Option<LogId> = read_meta(&*self.reader.db, "purged index", PURGED).map_err(read_error)?;
-        Ok(LogState { last_purged_log_id: purged, last_log_id: self.reader.last_log_id().map_err(read_error)? })
+    async fn get_log_state(&mut self) -> io::Result<LogState<RaftTypes>> {
+        let purged: Option<LogId> = read_meta(&*self.reader.db, "purged index", PURGED)?;
+        Ok(LogState { last_purged_log_id: purged, last_log_id: self.reader.last_log_id()? })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
         self.reader.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        let failed = |e| StorageError::from(StorageIoError::write_vote(AnyError::new(&e)));
-        self.write_meta("vote", VOTE, vote).await.map_err(failed)?;
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.write_meta("vote", VOTE, vote).await?;
         simulated::observe(self, || LogStoreChange::VoteSaved(*vote));
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        read_meta(&*self.reader.db, "vote", VOTE).map_err(|e| StorageIoError::read_vote(AnyError::new(&e)).into())
-    }
-
     /// Keeps the committed index in memory until the next write. If it is lost, the leader tells it again.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let encoded = encode(&committed, PART_BYTES);
-        let encoded = encoded.map_err(|source| write_error(LogStoreError::Meta { what: "committed index", source }))?;
+        let encoded = encoded.map_err(|source| LogStoreError::Meta { what: "committed index", source })?;
         *self.committed.lock() = Some(encoded);
         Ok(())
     }
 
     /// Never returns an index beyond the log's end. Entries that the disk did not keep cannot be applied yet.
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let pending = self.committed.lock().clone();
         let committed: Option<Option<LogId>> = match pending {
             Some(bytes) => decode(&bytes, PART_BYTES)
                 .map(Some)
-                .map_err(|source| read_error(LogStoreError::Meta { what: "committed index", source }))?,
-            None => read_meta(&*self.reader.db, "committed index", COMMITTED).map_err(read_error)?,
+                .map_err(|source| LogStoreError::Meta { what: "committed index", source })?,
+            None => read_meta(&*self.reader.db, "committed index", COMMITTED)?,
         };
         let last = self.get_log_state().await?.last_log_id;
         Ok(committed.flatten().min(last))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<RaftTypes>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<RaftTypes>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
     {
-        let batches = batches(entries).map_err(write_error)?;
-        self.write(batches).await.map_err(write_error)?;
-        callback.log_io_completed(Ok(()));
+        let batches = batches(entries)?;
+        self.write(batches).await?;
+        callback.io_completed(Ok(()));
         simulated::observe(self, || LogStoreChange::Appended(self.reader.last_log_id().ok().flatten()));
         Ok(())
     }
 
     /// Deletes whole entries from the end. Wherever the deletion is cut short, the rest is still a log.
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         loop {
-            let (batch, is_last) = self.next_truncation(log_id.index).map_err(write_error)?;
-            self.write(vec![batch]).await.map_err(write_error)?;
+            let (batch, is_last) = self.next_truncation(last.next_index())?;
+            self.write(vec![batch]).await?;
             if is_last {
                 return Ok(());
             }
         }
     }
 
-    /// openraft asks for the purge while it still installs a received snapshot. After a crash between the two, neither
-    /// the log nor a snapshot would have these entries, and the node could not start.
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    /// Waits for the snapshot on disk, whatever order openraft keeps. After a crash between the two, neither the log nor
+    /// a snapshot would have these entries, and the node could not start.
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         if let Some(snapshot_end) = &mut self.snapshot_end {
             let is_decided =
                 |end: &StoredEnd| end.as_ref().map_or(true, |end| end.is_some_and(|end| end.index >= log_id.index));
             let end = snapshot_end.wait_for(is_decided).await.map(|end| end.clone());
-            let end = end.map_err(|_| write_error(LogStoreError::Stopped))?;
-            end.map_err(|why| write_error(std::io::Error::other(why).into()))?;
+            let end = end.map_err(|_| LogStoreError::Stopped)?;
+            end.map_err(io::Error::other)?;
         }
-        self.write_meta("purged index", PURGED, &log_id).await.map_err(write_error)?;
+        self.write_meta("purged index", PURGED, &log_id).await?;
         self.reader.first.fetch_max(log_id.index + 1, Ordering::AcqRel);
         simulated::observe(self, || LogStoreChange::Purged(log_id));
-        self.send(Job::Purge).map_err(write_error)
+        Ok(self.send(Job::Purge)?)
     }
 }
 
@@ -256,11 +233,14 @@ mod tests {
     use super::super::folder;
     use super::*;
     use highwater_platform::disk;
-    use std::io;
+
+    fn purged_id() -> LogId {
+        LogId::new(LeaderId { term: 0, node_id: RaftNodeId::default() }, 0)
+    }
 
     async fn open_and_write(dir: &Path) -> Result<LogStore, LogStoreError> {
         let store = LogStore::open(dir)?;
-        store.write_meta("purged index", PURGED, &LogId::default()).await?;
+        store.write_meta("purged index", PURGED, &purged_id()).await?;
         Ok(store)
     }
 
@@ -293,7 +273,7 @@ mod tests {
         for length in 0..whole.len() {
             disk::write_atomic_unsynced(&conf, &whole[..length]).unwrap();
             let store = LogStore::open(data.path()).unwrap_or_else(|error| panic!("{length} bytes: {error}"));
-            assert_eq!(read_meta(&*store.reader.db, "purged index", PURGED).unwrap(), Some(LogId::default()));
+            assert_eq!(read_meta(&*store.reader.db, "purged index", PURGED).unwrap(), Some(purged_id()));
             drop(store);
             assert_eq!(disk::read_file(&conf).unwrap(), Some(whole.clone()), "{length} bytes");
         }

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! leader     Quorum::propose ─→ openraft ─┬→ log_store ─→ log_writer ─→ sled_store: sled, then fdatasync
-//!                                         └→ peer ─→ appends, log_reader ───→ client ══ gRPC ══╗
+//!                                         └→ log_reader ─→ peer ─→ appends ─→ client ══ gRPC ══╗
 //! follower   log_writer ←─ log_store ←─ openraft ←─ gate ←─ server ←═══════════════════════════╝
 //! each node  once a majority has the command: state_machine ─→ image/apply ─→ publisher
 //!                                                  └→ snapshot: one file, when `trimming` asks for it
@@ -38,6 +38,7 @@ mod log_error;
 mod log_reader;
 pub mod log_store;
 mod log_writer;
+pub mod messages;
 mod pair_map;
 mod patience;
 mod peer;
@@ -49,6 +50,7 @@ mod simulated_store;
 mod sled_store;
 pub mod snapshot;
 mod snapshot_body;
+mod snapshot_pieces;
 pub(crate) mod state_machine;
 #[cfg(test)]
 mod storage_tests;

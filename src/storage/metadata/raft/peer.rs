@@ -2,17 +2,24 @@
 
 use super::appends::{AppendError, Appends};
 use super::client::{CallError, Caller, Method, Transport};
-use super::snapshot::check_body;
+use super::messages::VoteRequest;
+use super::snapshot_body::Snapshot;
+use super::snapshot_pieces::{self, SendError};
 use super::types::*;
-use highwater_platform::threads;
-use openraft::AnyError;
-use openraft::error::{Fatal, ReplicationClosed, StreamingError};
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
-use openraft::network::snapshot_transport::{Chunked, SnapshotTransport};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::*;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote};
+use openraft::network::{RPCOption, RaftNetworkFactory};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteResponse};
+use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
+use openraft::{ErrorSubject, ErrorVerb, StorageError};
+use std::io;
 use std::time::Duration;
 use tonic::Code;
+
+type RpcError = openraft::errors::RPCError<RaftTypes>;
 
 /// The pause between tries to reach an unreachable peer.
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -21,7 +28,8 @@ impl RaftNetworkFactory<RaftTypes> for Transport {
     type Network = Peer;
 
     async fn new_client(&mut self, target: RaftNodeId, node: &RaftNode) -> Peer {
-        Peer { caller: self.caller(target, node.address.clone()), appends: Appends::new(self.log.clone()) }
+        let caller = self.caller(target, node.address.clone());
+        Peer { appends: Appends::new(caller.clone()), caller }
     }
 }
 
@@ -31,79 +39,93 @@ pub(crate) struct Peer {
     appends: Appends,
 }
 
-impl RaftNetwork<RaftTypes> for Peer {
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<RaftTypes>,
+impl NetStreamAppend<RaftTypes> for Peer {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftNodeId>, RpcError<RaftError<RaftNodeId>>> {
-        self.appends.append(&self.caller, request).await.map_err(|error| match error {
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
+    {
+        let into_rpc = |error| match error {
             AppendError::Call(error) => error.into_rpc(),
-            AppendError::TooLarge(fewer) => (*fewer).into(),
-            error @ AppendError::Gone => RPCError::Unreachable(Unreachable::new(&error)),
-            error @ (AppendError::Late | AppendError::Ended(_)) => RPCError::Network(NetworkError::new(&error)),
-        })
+            error => RpcError::Network(NetworkError::new(&error)),
+        };
+        async move {
+            self.appends.open().await.map_err(into_rpc)?;
+            Ok(self.appends.stream(requests).map_err(into_rpc).boxed())
+        }
+        .boxed()
     }
+}
 
-    /// Sends an empty piece first, so that the file is not read again and again for a peer that is down.
+impl NetSnapshot<RaftTypes> for Peer {
+    type SnapshotData = super::snapshot_body::SnapshotBody;
+
     async fn full_snapshot(
         &mut self,
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        option: RPCOption,
-    ) -> Result<SnapshotResponse<RaftNodeId>, StreamingError<RaftTypes, Fatal<RaftNodeId>>> {
-        let empty =
-            InstallSnapshotRequest { vote, meta: snapshot.meta.clone(), offset: 0, data: Vec::new(), done: false };
-        let asked = tokio::time::timeout(option.hard_ttl(), self.install_snapshot(empty, option.clone())).await;
-        asked.map_err(|late| Unreachable::new(&late))?.map_err(|error| Unreachable::new(&error))?;
-        let checked = tokio::time::timeout(option.hard_ttl(), self.caller.check_release()).await;
-        checked.map_err(|late| Unreachable::new(&late))?.map_err(|error| Unreachable::new(&error))?;
-        // The follower gets no checksum.
-        let stored = snapshot.snapshot.stored.clone();
-        let checked = threads::spawn_blocking(move || stored.as_ref().map_or(Ok(()), check_body)).await;
-        if let Err(error) = checked.map_err(|stopped| Unreachable::new(&stopped))? {
-            return Err(StorageError::from(StorageIoError::read_snapshot(None, AnyError::new(&error))).into());
-        }
-        Chunked::send_snapshot(self, vote, snapshot, cancel, option).await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        request: InstallSnapshotRequest<RaftTypes>,
         _option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<RaftNodeId>, RpcError<RaftError<RaftNodeId, InstallSnapshotError>>> {
-        let answer: Result<_, InstallSnapshotError> =
-            self.caller.call(Method::InstallSnapshot, &request).await.map_err(CallError::into_rpc)?;
-        answer.map_err(|e| RemoteError::new(self.caller.target, RaftError::APIError(e)).into())
-    }
-
-    async fn vote(
-        &mut self,
-        request: VoteRequest<RaftNodeId>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<RaftNodeId>, RpcError<RaftError<RaftNodeId>>> {
-        self.caller.call(Method::Vote, &request).await.map_err(CallError::into_rpc)
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
+        let sent = tokio::select! {
+            biased;
+            closed = cancel => return Err(closed.into()),
+            sent = snapshot_pieces::send(&self.caller, vote, snapshot) => sent,
+        };
+        sent.map(SnapshotResponse::new).map_err(|error| match error {
+            SendError::Read(error) => {
+                StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, io::Error::other(error))
+                    .into()
+            }
+            error => Unreachable::new(&error).into(),
+        })
     }
 }
 
-type RpcError<E> = RPCError<RaftNodeId, RaftNode, E>;
+impl NetVote<RaftTypes> for Peer {
+    async fn vote(
+        &mut self,
+        request: openraft::raft::VoteRequest<RaftTypes>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<RaftTypes>, RpcError> {
+        let request = VoteRequest { vote: request.vote, last_log_id: request.last_log_id };
+        // openraft itself would wait for ever.
+        let answer = tokio::time::timeout(option.hard_ttl(), self.caller.call(Method::Vote, &request)).await;
+        answer.map_err(|late| Unreachable::new(&late))?.map_err(CallError::into_rpc)
+    }
+}
+
+impl NetTransferLeader<RaftTypes> for Peer {
+    /// Only a leader that is no member any more asks for this. It then steps down, and the voters elect another one.
+    async fn transfer_leader(
+        &mut self,
+        _request: TransferLeaderRequest<RaftTypes>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<RaftTypes>, RpcError> {
+        Err(Unreachable::from_string("nodes hand the leadership over by campaigns").into())
+    }
+}
+
+impl NetBackoff<RaftTypes> for Peer {
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
+    }
+}
 
 impl CallError {
     /// Translates the error for openraft, which waits before it tries an unreachable peer again. After anything else it
     /// tries again at once. A peer that cannot decode an entry will not learn that in a moment.
-    fn into_rpc<E: std::error::Error>(self) -> RpcError<E> {
+    fn into_rpc(self) -> RpcError {
         match &self {
             CallError::Status(_, status)
                 if !matches!(status.code(), Code::Unavailable | Code::FailedPrecondition | Code::InvalidArgument) =>
             {
-                RPCError::Network(NetworkError::new(&self))
+                RpcError::Network(NetworkError::new(&self))
             }
-            _ => RPCError::Unreachable(Unreachable::new(&self)),
+            _ => RpcError::Unreachable(Unreachable::new(&self)),
         }
     }
 }

@@ -7,14 +7,15 @@ use super::failover::Failover;
 use super::gate::{Gate, Kind};
 use super::identity::ClusterIdentity;
 use super::last_contact::LastContact;
+use super::messages::*;
+use super::snapshot_pieces::Gathered;
+use super::state_machine::Raft;
 use super::types::*;
 use highwater_ids::RaftIndex;
 use highwater_platform::clock;
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_server::{self, RaftServer};
-use openraft::error::{Fatal, InstallSnapshotError, RaftError};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest};
-use openraft::{SnapshotSegmentId, error::SnapshotMismatch};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,8 +33,7 @@ pub struct RaftService {
     failover: Failover,
     me: RaftNodeId,
     cluster: Arc<ClusterIdentity>,
-    /// The snapshot being received: its id, and the number of bytes that came.
-    receiving: Arc<Mutex<(String, u64)>>,
+    gathered: Arc<Mutex<Gathered>>,
     gates: Arc<Gates>,
     times: Arc<AppliedTimes>,
     last_contact: Arc<LastContact>,
@@ -60,7 +60,7 @@ impl RaftService {
             failover,
             me,
             cluster,
-            receiving: Arc::default(),
+            gathered: Arc::default(),
             gates: Arc::default(),
             times,
             last_contact,
@@ -94,36 +94,22 @@ impl RaftService {
         Ok(Response::new(RaftMessage { payload, metadata_bytes_max, logs_bytes_max, ..RaftMessage::default() }))
     }
 
-    /// Checks that the pieces of a snapshot come in order, or again. A piece that would leave a hole is answered as
-    /// openraft answers an unknown stream, so that the sender starts over. openraft itself would write at any offset
-    /// that it is told.
-    fn check_piece(
-        &self,
-        piece: &InstallSnapshotRequest<RaftTypes>,
-    ) -> Result<Result<(), InstallSnapshotError>, Status> {
-        let mut receiving = self.receiving.lock();
-        let id = &piece.meta.snapshot_id;
-        if piece.offset == 0 {
-            *receiving = (id.clone(), 0);
-        }
-        let come = if receiving.0 == *id { receiving.1 } else { 0 };
-        if piece.offset > come {
-            let at = |offset| SnapshotSegmentId { id: id.clone(), offset };
-            return Ok(Err(SnapshotMismatch { expect: at(come), got: at(piece.offset) }.into()));
-        }
-        let end = piece.offset.saturating_add(piece.data.len() as u64);
-        if end > SNAPSHOT_BYTES_MAX as u64 {
-            return Err(Status::resource_exhausted("the snapshot is larger than this release takes"));
-        }
-        receiving.1 = come.max(end);
-        Ok(Ok(()))
+    /// Adds a piece of a snapshot, unless its sender is deposed. The last piece installs the snapshot.
+    async fn take_piece(self, piece: InstallSnapshotRequest) -> Result<PieceOutcome, Status> {
+        let (theirs, mine) = (piece.vote, self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?);
+        let whole = if theirs >= mine { self.gathered.lock().add(piece)? } else { Ok(None) };
+        let vote = match whole {
+            Err(mismatch) => return Ok(Err(mismatch)),
+            Ok(None) => mine,
+            Ok(Some(snapshot)) => self.raft.install_full_snapshot(theirs, snapshot).await.map_err(stopped)?.vote,
+        };
+        Ok(Ok(InstallSnapshotResponse { vote }))
     }
 }
 
 /// Refuses entries that do not follow the request's previous entry. openraft would store them behind a hole in the log.
 ///
-/// A deposed leader can send such a request: its replication tasks run on for a moment, but no longer keep it from
-/// purging the entries that they are about to read.
+/// A deposed leader could send such a request if it purged the entries that it is about to read.
 fn check_no_gap(request: &AppendEntriesRequest<RaftTypes>) -> Result<(), Status> {
     let next = request.prev_log_id.map_or(0, |previous| previous.index.saturating_add(1));
     match (next..=u64::MAX).zip(&request.entries).find(|(index, entry)| entry.log_id.index != *index) {
@@ -132,15 +118,8 @@ fn check_no_gap(request: &AppendEntriesRequest<RaftTypes>) -> Result<(), Status>
     }
 }
 
-fn stopped(e: &Fatal<RaftNodeId>) -> Status {
-    Status::unavailable(format!("the Raft core stopped: {e}"))
-}
-
-fn fatal(e: RaftError<RaftNodeId>) -> Status {
-    match e {
-        RaftError::Fatal(e) => stopped(&e),
-        RaftError::APIError(never) => match never {},
-    }
+fn stopped(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("the Raft core stopped: {error}"))
 }
 
 impl raft_server::Raft for RaftService {
@@ -156,14 +135,14 @@ impl raft_server::Raft for RaftService {
         }
         let kind = if request.entries.is_empty() { Kind::Heartbeat } else { Kind::Entries };
         // A new leader knows all that is committed only once it has committed an entry of its own.
-        let end = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let end = request.last_log_id();
         let brings_all_committed = request
             .leader_commit
             .is_some_and(|committed| committed.leader_id == *request.vote.leader_id() && Some(committed) <= end);
         let (raft, vote, service) = (self.raft.clone(), request.vote, self.clone());
         let appending = async move {
             // Entries behind a gap are refused. Their times would hide those of the entries before them.
-            let follows = request.prev_log_id.map(|prev| prev.index) <= raft.metrics().borrow().last_log_index;
+            let follows = request.prev_log_id.map(|prev| prev.index) <= raft.metrics().borrow_watched().last_log_index;
             if let Some(first) = request.entries.first().filter(|_| follows) {
                 service.times.learn(RaftIndex(first.log_id.index), &times);
             }
@@ -173,22 +152,28 @@ impl raft_server::Raft for RaftService {
             answer
         };
         let answer = self.gates.appends.pass(kind, vote, appending).await?;
-        let answer = answer.map_err(fatal)?;
+        let (answer, hint) = match answer.map_err(stopped)? {
+            Ok(_) => (AppendEntriesResponse::Success, None),
+            Err(AppendError::Conflict { hint, .. }) => (AppendEntriesResponse::Conflict, hint),
+            Err(AppendError::HigherVote(vote)) => (AppendEntriesResponse::HigherVote(vote), None),
+        };
         if !leader_is_cut_off && !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.failover.note_followed();
         }
         if brings_all_committed && answer == AppendEntriesResponse::Success {
             self.last_contact.note(confirmed_at_ms);
         }
-        self.encode_answer(&answer)
+        let mut response = self.encode_answer(&answer)?;
+        response.get_mut().conflict_hint = hint.and_then(|hint| encode_message(&hint.log_ids).ok()).unwrap_or_default();
+        Ok(response)
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let request: VoteRequest<RaftNodeId> = self.decode_request(request)?;
-        self.failover.prepare_vote(&request.vote).await.map_err(|e| stopped(&e))?;
-        let (raft, vote) = (self.raft.clone(), request.vote);
+        let VoteRequest { vote, last_log_id } = self.decode_request(request)?;
+        let (raft, leadership_transfer_from) = (self.raft.clone(), self.failover.prepare_vote(&vote));
+        let request = openraft::raft::VoteRequest { vote, last_log_id, leadership_transfer_from };
         let answer = self.gates.votes.pass(Kind::Entries, vote, async move { raft.vote(request).await }).await?;
-        self.encode_answer(&answer.map_err(fatal)?)
+        self.encode_answer(&answer.map_err(stopped)?)
     }
 
     async fn pre_vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
@@ -197,18 +182,11 @@ impl raft_server::Raft for RaftService {
     }
 
     async fn install_snapshot(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let request: InstallSnapshotRequest<RaftTypes> = self.decode_request(request)?;
-        self.failover.heard_leader(&request.vote);
-        if let Err(mismatch) = self.check_piece(&request)? {
-            return self.encode_answer(&Err::<(), _>(mismatch));
-        }
-        let (raft, vote) = (self.raft.clone(), request.vote);
-        let installing = async move { raft.install_snapshot(request).await };
-        match self.gates.snapshots.pass(Kind::Entries, vote, installing).await? {
-            Ok(answer) => self.encode_answer(&Ok::<_, InstallSnapshotError>(answer)),
-            Err(RaftError::APIError(mismatch)) => self.encode_answer(&Err::<(), _>(mismatch)),
-            Err(RaftError::Fatal(e)) => Err(stopped(&e)),
-        }
+        let piece: InstallSnapshotRequest = self.decode_request(request)?;
+        self.failover.heard_leader(&piece.vote);
+        self.encode_answer(
+            &self.gates.snapshots.pass(Kind::Entries, piece.vote, self.clone().take_piece(piece)).await??,
+        )
     }
 
     async fn ping(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
@@ -219,16 +197,21 @@ impl raft_server::Raft for RaftService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::{CommittedLeaderId, EntryPayload};
+    use openraft::EntryPayload;
 
     #[test]
     fn entries_behind_a_gap_are_refused() {
-        let log_id = |index| LogId::new(CommittedLeaderId::new(1, RaftNodeId::from(1)), index);
+        let log_id = |index| LogId::new(LeaderId { term: 1, node_id: RaftNodeId::from(1) }, index);
         let is_taken = |previous: Option<u64>, indexes: &[u64]| {
             let entry = |index: &u64| Entry { log_id: log_id(*index), payload: EntryPayload::Blank };
             let (prev_log_id, entries) = (previous.map(log_id), indexes.iter().map(entry).collect());
-            check_no_gap(&AppendEntriesRequest { vote: Vote::default(), prev_log_id, entries, leader_commit: None })
-                .is_ok()
+            check_no_gap(&AppendEntriesRequest {
+                vote: Vote::new(1, RaftNodeId::from(1)),
+                prev_log_id,
+                entries,
+                leader_commit: None,
+            })
+            .is_ok()
         };
         assert!(is_taken(None, &[0, 1]) && is_taken(Some(14), &[15, 16]) && is_taken(Some(14), &[]));
         assert!(!is_taken(Some(14), &[25, 26]) && !is_taken(Some(14), &[15, 17]) && !is_taken(None, &[1]));

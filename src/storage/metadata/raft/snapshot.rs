@@ -10,8 +10,9 @@
 //! The store keeps this file and the next one open, so a snapshot seldom needs a free descriptor.
 
 use super::folder::{self, Replacement};
+use super::messages::NamedMeta;
 use super::reserve::Reserve;
-use super::snapshot_body::{BUFFER_BYTES, SnapshotBody, StoredBody};
+use super::snapshot_body::{BUFFER_BYTES, Snapshot, SnapshotBody, StoredBody};
 use super::types::*;
 use crate::image::Image;
 use crate::image::layout::{check_size, read_image, write_image};
@@ -45,7 +46,7 @@ pub enum SnapshotError {
 
 #[derive(Serialize, Deserialize)]
 struct Header {
-    meta: SnapshotMeta,
+    meta: NamedMeta,
     body_bytes: u64,
     body_crc: u64,
 }
@@ -86,7 +87,7 @@ impl SnapshotStore {
 
     pub(super) fn current(&self) -> Option<Snapshot> {
         let (meta, body) = self.current.lock().clone()?;
-        Some(Snapshot { meta, snapshot: Box::new(SnapshotBody::of(body)) })
+        Some(Snapshot { meta, snapshot: SnapshotBody::Stored(body) })
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -104,11 +105,11 @@ impl SnapshotStore {
     /// file, because the old image is in memory too.
     pub(super) fn install(&self, meta: &SnapshotMeta, sent: &mut SnapshotBody) -> Result<Image, SnapshotError> {
         self.replace(meta, |file| {
-            let body = self.write(file, meta, &|into| match sent.stored.clone() {
-                Some(mut stored) => io::copy(&mut stored, into).map(drop),
-                None => into.write_all(&sent.received),
+            let body = self.write(file, meta, &|into| match &*sent {
+                SnapshotBody::Stored(stored) => io::copy(&mut stored.clone(), into).map(drop),
+                SnapshotBody::Received { bytes, .. } => into.write_all(bytes),
             })?;
-            *sent = SnapshotBody::of(body.clone());
+            *sent = SnapshotBody::Stored(body.clone());
             Ok((image_of(&body)?, body))
         })
     }
@@ -206,7 +207,7 @@ fn check_file(file: File) -> Result<(SnapshotMeta, StoredBody), SnapshotError> {
     if body.bytes_left() != header.body_bytes {
         return Err(SnapshotError::Damaged("its length is wrong"));
     }
-    check_body(&body).map(|()| (header.meta, body))
+    check_body(&body).map(|()| (header.meta.into_meta(), body))
 }
 
 pub(super) fn check_body(body: &StoredBody) -> Result<(), SnapshotError> {
@@ -219,7 +220,7 @@ pub(super) fn head(meta: &SnapshotMeta, body: &[u8]) -> Result<Vec<u8>, CodecErr
 }
 
 fn head_of(meta: &SnapshotMeta, body_bytes: u64, body_crc: u64) -> Result<Vec<u8>, CodecError> {
-    let header = encode(&Header { meta: meta.clone(), body_bytes, body_crc }, HEADER_BYTES_MAX)?;
+    let header = encode(&Header { meta: NamedMeta::new(meta, body_crc), body_bytes, body_crc }, HEADER_BYTES_MAX)?;
     let length = u32::try_from(header.len()).expect("bounded above").to_be_bytes();
     Ok([&MAGIC[..], &length, &crc_fast::crc32_iscsi(&header).to_be_bytes(), &header].concat())
 }
@@ -234,7 +235,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(SnapshotMeta, usize), SnapshotError
     if crc_fast::crc64_nvme(body) != header.body_crc {
         return Err(SnapshotError::Damaged("its checksum is wrong"));
     }
-    Ok((header.meta, body_at))
+    Ok((header.meta.into_meta(), body_at))
 }
 
 fn parse(bytes: &[u8]) -> Result<(Header, usize), SnapshotError> {
@@ -259,7 +260,7 @@ mod tests {
     use highwater_ids::RaftIndex;
 
     fn meta(index: u64) -> SnapshotMeta {
-        let leader = openraft::CommittedLeaderId::new(1, RaftNodeId::from(1));
+        let leader = LeaderId { term: 1, node_id: RaftNodeId::from(1) };
         SnapshotMeta { last_log_id: Some(LogId::new(leader, index)), ..SnapshotMeta::default() }
     }
 

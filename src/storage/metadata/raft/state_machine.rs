@@ -4,7 +4,7 @@ use super::applied_times::AppliedTimes;
 use super::change::{self, ImageChange};
 use super::reserve::Reserve;
 use super::snapshot::{SnapshotError, SnapshotStore, StoredEnd};
-use super::snapshot_body::SnapshotBody;
+use super::snapshot_body::{Snapshot, SnapshotBody};
 use super::trimming::Trimming;
 use super::types::*;
 use crate::command::Answer;
@@ -12,17 +12,20 @@ use crate::event::IndexedEvent;
 use crate::image::Image;
 use crate::levels::Level;
 use crate::publisher::Publisher;
+use futures::{Stream, TryStreamExt};
 use highwater_budget::{Share, pool};
 use highwater_ids::RaftIndex;
 use highwater_platform::backoff::Backoff;
-use highwater_platform::{clock, disk, random, simulated, threads};
-use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use highwater_platform::{clock, disk, simulated, threads};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+pub(crate) type Raft = openraft::Raft<RaftTypes, StateMachine>;
 
 /// Entries that are kept behind a snapshot, for followers that are a little behind.
 const KEPT_ENTRIES: u64 = 1_000;
@@ -111,10 +114,6 @@ pub(crate) struct SnapshotBuilder {
     snapshots: Arc<SnapshotStore>,
 }
 
-fn snapshot_failed(why: &SnapshotError) -> StorageError {
-    StorageIoError::write_snapshot(None, AnyError::new(why)).into()
-}
-
 /// Runs `store` on a thread, and again after each shortage. openraft would end the node at the first error.
 async fn outlast_shortages<T: Send + 'static>(
     waits_for_space: bool,
@@ -135,65 +134,59 @@ async fn outlast_shortages<T: Send + 'static>(
 }
 
 impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    type SnapshotData = SnapshotBody;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (image, meta, snapshots) = (self.image.clone(), self.meta.clone(), self.snapshots.clone());
-        let body =
-            outlast_shortages(true, move || snapshots.save(&meta, &image)).await.map_err(|e| snapshot_failed(&e))?;
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: Box::new(SnapshotBody::of(body)) })
+        let body = outlast_shortages(true, move || snapshots.save(&meta, &image)).await.map_err(io::Error::other)?;
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: SnapshotBody::Stored(body) })
     }
 }
 
 impl RaftStateMachine<RaftTypes> for StateMachine {
+    type SnapshotData = SnapshotBody;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         Ok((self.last_applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Answer>, StorageError>
+    /// Publishes the image before it answers, so that a proposer finds its own change there.
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<RaftTypes>>> + Unpin + Send,
     {
         let (mut answers, mut events, mut all_bytes) = (Vec::new(), Vec::new(), 0);
-        for entry in entries {
+        while let Some((entry, proposer)) = entries.try_next().await? {
             let (index, bytes, before) = (entry.log_id.index, encoded_size(&entry).unwrap_or_default(), events.len());
-            answers.push(self.apply_one(entry, &mut events));
+            let answer = self.apply_one(entry, &mut events);
+            answers.extend(proposer.map(|proposer| (proposer, answer)));
             self.trimming.lock().note_applied(index, bytes, (events.len() - before) as u64);
             all_bytes += bytes as usize;
         }
         self.reserve.cover_schemas(self.image.schemas.bytes);
         self.publisher.advance(self.image.clone(), events, all_bytes);
-        Ok(answers)
+        for (proposer, answer) in answers {
+            proposer.send(answer);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let meta = SnapshotMeta {
-            last_log_id: self.last_applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: random::uuid().to_string(),
-        };
+        let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() };
         SnapshotBuilder { image: self.image.clone(), meta, snapshots: self.snapshots.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotBody>, StorageError> {
-        Ok(Box::default())
-    }
-
     /// Makes the snapshot durable before it publishes the image.
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        mut snapshot: Box<SnapshotBody>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, mut snapshot: SnapshotBody) -> io::Result<()> {
         simulated::reached("snapshot installed");
         let (kept, snapshots) = (meta.clone(), self.snapshots.clone());
         // Two images are in memory for a moment, so caches and buffers must give way.
-        let _second_image = pool(Share::Metadata).charge(self.publisher.image_bytes() + 2 * snapshot.received.len());
+        let _second_image = pool(Share::Metadata).charge(self.publisher.image_bytes() + 2 * snapshot.bytes_in_memory());
         let installed = outlast_shortages(false, move || snapshots.install(&kept, &mut snapshot));
         let image = installed.await.map_err(|error| {
             self.snapshots.stored_end.send_modify(|end| *end = Err(error.to_string()));
-            snapshot_failed(&error)
+            io::Error::other(error)
         })?;
         self.image = image;
         self.last_applied = meta.last_log_id;
@@ -203,7 +196,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.snapshots.current())
     }
 }

@@ -6,17 +6,18 @@ use super::key_value::{KeyValueStore, WriteBatch};
 use super::log_store::{LogStore, LogStoreError};
 use super::reserve::Reserve;
 use super::sled_store::{SledStore, SyncFile};
+use super::snapshot_body::SnapshotBody;
 use super::state_machine::StateMachine;
 use super::types::*;
-use crate::command::{Answer, Command};
+use crate::command::Command;
 use crate::publisher::Publisher;
 use highwater_ids::*;
 use highwater_platform::clock;
 use highwater_platform::disk::File;
 use highwater_platform::disk::faults::{self, Fault, Operation};
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader, RaftSnapshotBuilder};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, StorageError};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,7 +36,7 @@ fn machine(folder: &Path) -> StateMachine {
 }
 
 impl StoreBuilder<RaftTypes, LogStore, StateMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError> {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<RaftTypes>> {
         let folder = tempfile::tempdir().unwrap();
         let log = LogStore::open(folder.path()).unwrap();
         let machine = machine(folder.path());
@@ -43,13 +44,18 @@ impl StoreBuilder<RaftTypes, LogStore, StateMachine, TempDir> for Builder {
     }
 }
 
-#[test]
-fn openrafts_own_suite() {
-    Suite::test_all(Builder).unwrap();
+#[tokio::test]
+async fn openrafts_own_suite() {
+    Suite::test_all(Builder).await.unwrap();
+}
+
+async fn apply(machine: &mut StateMachine, entries: impl IntoIterator<Item = Entry>) {
+    let entries = Vec::from_iter(entries.into_iter().map(|entry| Ok((entry, None))));
+    machine.apply(futures::stream::iter(entries)).await.unwrap();
 }
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(1, RaftNodeId::from(1)), index)
+    LogId::new(LeaderId { term: 1, node_id: RaftNodeId::from(1) }, index)
 }
 
 /// An entry whose command takes about `bytes`.
@@ -76,16 +82,16 @@ async fn everything_is_there_after_reopening() {
         log.blocking_append((0..).zip(sizes).map(|(index, bytes)| entry(index, bytes))).await.unwrap();
         log.blocking_append((8..20).map(|index| entry(index, 10))).await.unwrap();
         log.save_committed(Some(log_id(12))).await.unwrap();
-        log.truncate(log_id(15)).await.unwrap();
+        log.truncate_after(Some(log_id(14))).await.unwrap();
         log.blocking_append([entry(15, 5_000)]).await.unwrap();
         log.purge(log_id(2)).await.unwrap();
     }
     let mut log = LogStore::open(folder.path()).unwrap();
-    assert_eq!(log.read_vote().await.unwrap(), Some(vote));
+    assert_eq!(log.reader().read_vote().await.unwrap(), Some(vote));
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(12)));
     let state = log.get_log_state().await.unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(log_id(2)), Some(log_id(15))));
-    let entries = log.try_get_log_entries(0..).await.unwrap();
+    let entries = log.reader().try_get_log_entries(0..).await.unwrap();
     assert_eq!(entries.iter().map(|e| e.log_id.index).collect::<Vec<_>>(), (3..=15).collect::<Vec<_>>());
     assert!(entries[4] == entry(7, COMMAND_BYTES_MAX - 100), "the largest came back whole");
     assert!(entries[12] == entry(15, 5_000), "the one after the truncation is there");
@@ -108,13 +114,13 @@ async fn large_entries_make_no_files_that_nobody_syncs() {
         let batch = (round * 5..round * 5 + 5).map(|index| entry(index, COMMAND_BYTES_MAX - 100));
         log.blocking_append(batch).await.unwrap();
     }
-    log.truncate(log_id(30)).await.unwrap();
+    log.truncate_after(Some(log_id(29))).await.unwrap();
     log.purge(log_id(20)).await.unwrap();
     log.blocking_append((30..50).map(|index| entry(index, 50_000))).await.unwrap();
     assert_eq!(blobs(folder.path()), 0);
     drop(log);
-    let mut log = LogStore::open(folder.path()).unwrap();
-    assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 29);
+    let log = LogStore::open(folder.path()).unwrap();
+    assert_eq!(log.reader().try_get_log_entries(..).await.unwrap().len(), 29);
     assert_eq!(blobs(folder.path()), 0);
 }
 
@@ -123,11 +129,11 @@ async fn one_append_is_bounded_by_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = LogStore::open(folder.path()).unwrap();
     log.blocking_append((0..20).map(|index| entry(index, COMMAND_BYTES_MAX - 100))).await.unwrap();
-    let first = log.limited_get_log_entries(0, 20).await.unwrap();
+    let first = log.reader().limited_get_log_entries(0, 20).await.unwrap();
     assert_eq!(first.len(), 4, "four of 256 KiB are just below 1 MiB");
     let size: u64 = first.iter().map(|e| encoded_size(e).unwrap()).sum();
     assert!(size <= APPEND_BYTES_MAX as u64);
-    assert_eq!(log.limited_get_log_entries(19, 20).await.unwrap().len(), 1);
+    assert_eq!(log.reader().limited_get_log_entries(19, 20).await.unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -153,9 +159,9 @@ async fn a_damaged_log_is_an_error_not_a_shorter_log() {
     damage(&|db| {
         db.remove(part(1, 1)).unwrap().unwrap();
     });
-    let mut log = LogStore::open(folder.path()).unwrap();
-    assert_eq!(log.try_get_log_entries(0..1).await.unwrap().len(), 1);
-    assert!(log.try_get_log_entries(0..3).await.is_err(), "a part is missing");
+    let log = LogStore::open(folder.path()).unwrap();
+    assert_eq!(log.reader().try_get_log_entries(0..1).await.unwrap().len(), 1);
+    assert!(log.reader().try_get_log_entries(0..3).await.is_err(), "a part is missing");
     drop(log);
     damage(&|db| {
         db.insert(b"mpurged", &[7u8][..]).unwrap();
@@ -167,10 +173,9 @@ async fn a_damaged_log_is_an_error_not_a_shorter_log() {
 async fn the_state_machine_returns_to_its_snapshot() {
     let folder = tempfile::tempdir().unwrap();
     let mut first = machine(folder.path());
-    let answers = first.apply((1..=3).map(|index| entry(index, 5))).await.unwrap();
-    assert_eq!(answers, vec![Answer::Done; 3]);
+    apply(&mut first, (1..=3).map(|index| entry(index, 5))).await;
     let mut builder = first.get_snapshot_builder().await;
-    first.apply([entry(4, 5)]).await.unwrap();
+    apply(&mut first, [entry(4, 5)]).await;
     let snapshot = builder.build_snapshot().await.unwrap();
     assert_eq!(snapshot.meta.last_log_id, Some(log_id(3)), "as it was when the builder was made");
     drop(first);
@@ -183,7 +188,7 @@ async fn the_state_machine_returns_to_its_snapshot() {
     assert_eq!(publisher.image().features.len(), 3);
     assert!(publisher.events_since(RaftIndex(0)).is_err(), "what led to a snapshot is gone");
 
-    second.apply([entry(4, 5)]).await.unwrap();
+    apply(&mut second, [entry(4, 5)]).await;
     let update = updates.try_recv().unwrap();
     assert_eq!((update.events.len(), update.resync, update.image.index), (1, false, RaftIndex(4)));
     assert_eq!(publisher.events_since(RaftIndex(3)).map(|e| e.len()), Ok(1));
@@ -257,7 +262,7 @@ async fn no_segment_header_covers_a_segment_that_is_not_durable() {
     // A single scan of all these entries would make sled write several segments.
     let large = entry(0, COMMAND_BYTES_MAX - 100);
     log.blocking_append((11_500..11_700).map(|index| Entry { log_id: log_id(index), ..large.clone() })).await.unwrap();
-    log.truncate(log_id(11_200)).await.unwrap();
+    log.truncate_after(Some(log_id(11_199))).await.unwrap();
     assert_eq!(log.reader().last_log_id().unwrap(), Some(log_id(11_199)));
     log.blocking_append((11_200..11_300).map(|index| entry(index, 400))).await.unwrap();
     assert!(syncs.load(Ordering::Relaxed) > 500);
@@ -311,7 +316,7 @@ fn only_a_removal_has_a_sync_before_it() {
 async fn a_purge_waits_until_the_received_snapshot_is_on_disk() {
     let (of_leader, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = machine(of_leader.path());
-    leader.apply((1..=5).map(|index| entry(index, 10))).await.unwrap();
+    apply(&mut leader, (1..=5).map(|index| entry(index, 10))).await;
     let snapshot = leader.get_snapshot_builder().await.build_snapshot().await.unwrap();
     let mut follower = machine(folder.path());
     let mut log = LogStore::open(folder.path()).unwrap().purging_behind(follower.stored_end());
@@ -326,8 +331,8 @@ async fn a_purge_waits_until_the_received_snapshot_is_on_disk() {
     purged.and(installed).unwrap();
     assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(5)));
 
-    let (purged, installed) =
-        tokio::join!(log.purge(log_id(9)), follower.install_snapshot(&snapshot.meta, Box::default()));
+    let empty = SnapshotBody::Received { bytes: Vec::new(), _lease: None };
+    let (purged, installed) = tokio::join!(log.purge(log_id(9)), follower.install_snapshot(&snapshot.meta, empty));
     assert!(purged.is_err() && installed.is_err(), "an empty snapshot cannot be decoded");
 }
 
@@ -337,36 +342,15 @@ async fn a_snapshot_needs_no_new_file_at_first_and_then_waits_for_one() {
     let mut machine = machine(folder.path());
     let fault = Fault { operation: Operation::Create, kind: std::io::ErrorKind::QuotaExceeded, bytes_left: 0 };
     let shortage = faults::arm(folder.path(), fault);
-    machine.apply([entry(1, 100_000)]).await.unwrap();
+    apply(&mut machine, [entry(1, 100_000)]).await;
     machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    machine.apply([entry(2, 10)]).await.unwrap();
+    apply(&mut machine, [entry(2, 10)]).await;
     let mut builder = machine.get_snapshot_builder().await;
     let mut building = std::pin::pin!(builder.build_snapshot());
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut building).await.is_err());
     assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta.last_log_id, Some(log_id(1)));
     drop(shortage);
     assert_eq!(building.await.unwrap().meta.last_log_id, Some(log_id(2)));
-}
-
-#[tokio::test]
-async fn only_entries_that_the_request_names_are_sent() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = LogStore::open(folder.path()).unwrap();
-    log.blocking_append((0..10).map(|index| entry(index, 10))).await.unwrap();
-    let reader = log.reader();
-    let sent =
-        |prev, last, reach| reader.to_send(prev, log_id(last), reach).map(|(prev, entries)| (prev, entries.len()));
-    assert_eq!(sent(Some(log_id(2)), 8, 1), Some((Some(log_id(7)), 1)));
-    assert_eq!(sent(Some(log_id(2)), 8, 16), Some((Some(log_id(2)), 6)));
-    assert_eq!(sent(None, 8, u64::MAX), Some((None, 9)));
-    // The leader is deposed.
-    log.truncate(log_id(8)).await.unwrap();
-    let newer = LogId::new(CommittedLeaderId::new(2, RaftNodeId::from(2)), 8);
-    log.blocking_append([Entry { log_id: newer, ..entry(8, 10) }]).await.unwrap();
-    log.purge(log_id(3)).await.unwrap();
-    assert_eq!([sent(Some(log_id(5)), 8, 16), sent(Some(log_id(2)), 7, 16)], [None, None]);
-    assert_eq!(sent(Some(log_id(3)), 7, 16), Some((Some(log_id(3)), 4)));
-    assert!(reader.failure.get().is_none());
 }
 
 #[test]

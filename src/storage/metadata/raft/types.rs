@@ -1,9 +1,10 @@
 //! The types that openraft works with, and the bounds of its messages.
 
-use super::snapshot_body::SnapshotBody;
 use crate::command::{Answer, Command};
 pub use crate::encoding::{CodecError, decode, digest, encode, encoded_size};
 use highwater_ids::{BrokerId, DirectoryId};
+pub(crate) use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::alias;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -35,21 +36,24 @@ openraft::declare_raft_types!(
         R = Answer,
         NodeId = RaftNodeId,
         Node = RaftNode,
-        Entry = openraft::Entry<RaftTypes>,
-        SnapshotData = SnapshotBody,
-        AsyncRuntime = openraft::TokioRuntime,
 );
 
-pub(crate) type Raft = openraft::Raft<RaftTypes>;
-pub type Entry = openraft::Entry<RaftTypes>;
-pub type LogId = openraft::LogId<RaftNodeId>;
-pub type Vote = openraft::Vote<RaftNodeId>;
-pub(crate) type Membership = openraft::StoredMembership<RaftNodeId, RaftNode>;
-pub(crate) type RaftMetrics = openraft::RaftMetrics<RaftNodeId, RaftNode>;
-pub type SnapshotMeta = openraft::SnapshotMeta<RaftNodeId, RaftNode>;
-pub(crate) type Snapshot = openraft::Snapshot<RaftTypes>;
-pub(crate) type StorageError = openraft::StorageError<RaftNodeId>;
-pub(crate) type StorageIoError = openraft::StorageIOError<RaftNodeId>;
+pub type LeaderId = alias::LeaderIdOf<RaftTypes>;
+pub type Entry = alias::EntryOf<RaftTypes>;
+pub type LogId = alias::LogIdOf<RaftTypes>;
+pub type Vote = alias::VoteOf<RaftTypes>;
+pub(crate) type Membership = alias::StoredMembershipOf<RaftTypes>;
+pub(crate) type RaftMetrics = openraft::RaftMetrics<RaftTypes>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<RaftTypes>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<RaftTypes>;
+pub(crate) type Fatal = openraft::errors::Fatal<RaftTypes>;
+
+/// openraft's log lines show this text. A command can hold secrets, so it has none of its content.
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("command")
+    }
+}
 
 /// Bound of one encoded command. `controller/plan.rs` splits larger changes.
 pub const COMMAND_BYTES_MAX: usize = 256 << 10;
@@ -57,9 +61,7 @@ pub const COMMAND_BYTES_MAX: usize = 256 << 10;
 pub(crate) const ENTRY_BYTES_MAX: usize = COMMAND_BYTES_MAX + (64 << 10);
 /// Bound of one AppendEntries, unless a single entry is larger.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
-/// The size of one piece of a snapshot that is sent to a follower.
-pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
-/// Bound of one message between nodes, on both sides; larger than any of the above.
+/// Bound of one message between nodes, on both sides; larger than any of the above, and than a piece of a snapshot.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// The most bytes that the gRPC message adds to its payload.
 pub(super) const FRAME_BYTES: usize = 1 << 10;

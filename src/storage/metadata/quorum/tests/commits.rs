@@ -60,9 +60,8 @@ async fn without_a_majority_the_outcome_is_unknown() {
     assert!(!cluster.node(leader).await_applied(RaftIndex(1_000), Duration::from_millis(10)).await);
 }
 
-/// A leader that was killed and started again goes on leading in its old term, even if no other node runs.
 #[tokio::test]
-async fn a_leader_restarted_alone_is_no_controller_before_its_log_is_applied() {
+async fn a_leader_restarted_alone_does_not_lead() {
     let mut cluster = Cluster::formed(3).await;
     let index = cluster.commit("before").await;
     cluster.all_applied(index).await;
@@ -72,12 +71,13 @@ async fn a_leader_restarted_alone_is_no_controller_before_its_log_is_applied() {
     // The entry is in the leader's log, and the leader cannot rule out that it is committed.
     let outcome = cluster.node(leader).propose(feature("lonely"), Duration::from_millis(100)).await;
     assert!(matches!(outcome, Err(ProposeError::Unknown(_))), "{outcome:?}");
+    let term = cluster.node(leader).status().leadership.term;
     cluster.kill(leader);
     cluster.start(leader);
     let node = cluster.node(leader);
-    let me = RaftNodeId::from(leader);
-    tokio::time::timeout(SHORT, node.leadership().wait_for(|now| now.leader == Some(me))).await.unwrap().unwrap();
-    assert!(!node.leadership().borrow().is_controller);
+    let (state, vote) = node.core.raft.with_raft_state(|now| (now.server_state, *now.vote_ref())).await.unwrap();
+    assert!(!state.is_leader() && !node.leadership().borrow().is_controller);
+    assert_eq!(vote.leader_id.term, term, "it must not depose a successor");
     assert_eq!(node.quorum_ack_age(), None, "nobody has answered it");
     assert!(node.disconnection_hint().is_some(), "it is not ready");
 
@@ -188,7 +188,27 @@ async fn a_node_far_behind_is_brought_up_by_a_snapshot() {
     }
 }
 
-/// openraft gives an append one heartbeat interval, 50 ms, including the follower's flush.
+#[tokio::test]
+async fn a_follower_whose_disk_hangs_holds_back_no_purge() {
+    let mut cluster = Cluster::formed(3).await;
+    let leader = cluster.controller().await;
+    let (hung, disk) = ((1..=3).find(|n| *n != leader).unwrap(), Arc::new(tokio::sync::Mutex::new(())));
+    let its_disk = disk.clone();
+    cluster.kill(hung);
+    cluster.start_on(hung, Box::new(move |file| (its_disk.blocking_lock(), file.sync_data()).1));
+    cluster.all_applied(cluster.commit("before").await).await;
+    let hang = disk.lock().await;
+    cluster.commit("under way").await;
+    let upto = cluster.commit("not sent").await;
+    let raft = &cluster.node(leader).core.raft;
+    cluster.node(leader).snapshot_now().await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|now| now.snapshot.is_some_and(|id| id.index >= upto.0), "").await.unwrap();
+    raft.trigger().purge_log(upto.0).await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|now| now.purged.is_some_and(|id| id.index == upto.0), "").await.unwrap();
+    drop(hang);
+    cluster.all_applied(cluster.commit("after").await).await;
+}
+
 #[tokio::test]
 async fn flushes_slower_than_a_heartbeat_still_make_progress() {
     let mut cluster = Cluster::formed(3).await;

@@ -1,7 +1,6 @@
 //! Changes of the voters.
 
 use super::*;
-use openraft::ChangeMembers;
 
 #[tokio::test]
 async fn a_learner_follows_then_replaces_a_voter() {
@@ -47,9 +46,7 @@ async fn a_change_of_voters_left_half_way_is_finished_by_another_controller() {
     let first = cluster.controller().await;
     // Make only the first of the change's two steps: the caller is gone before the second.
     let voters: BTreeSet<_> = (1..=3).filter(|n| *n != first).map(RaftNodeId::from).collect();
-    let raft = cluster.node(first).core.raft.clone();
-    let change = raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true);
-    assert!(change.now_or_never().is_none(), "asked, and not waited for");
+    membership::make_first_step(&cluster.node(first).core.raft, &voters).await.unwrap();
     let deadline = clock::now() + PATIENCE;
     while !cluster.node(first).status().half_way.is_some_and(|step| step.committed) {
         assert!(clock::now() < deadline, "the first step is not committed");
@@ -63,6 +60,25 @@ async fn a_change_of_voters_left_half_way_is_finished_by_another_controller() {
     let status = cluster.node(second).status();
     assert_eq!(status.half_way, None);
     assert_eq!(status.members.iter().filter(|m| m.voter).count(), 2);
+}
+
+/// The other voter still needs the leader's vote, and its log is too short to get that.
+#[tokio::test]
+async fn a_leader_that_restarts_before_its_own_removal_is_committed_finishes_it() {
+    let mut cluster = Cluster::formed(2).await;
+    let leaving = cluster.controller().await;
+    let (staying, leader) = (3 - leaving, cluster.node(leaving).clone());
+    membership::make_first_step(&leader.core.raft, &[RaftNodeId::from(staying)].into()).await.unwrap();
+    cluster.kill(staying);
+    let is_written = leader.core.raft.wait(Some(PATIENCE));
+    tokio::select! {
+        ended = leader.finish_change() => panic!("{ended:?}"),
+        written = is_written.metrics(|now| now.membership_config.get_joint_config().len() == 1, "") => written.unwrap(),
+    };
+    drop(leader);
+    cluster.kill(leaving);
+    (1..=2).for_each(|n| cluster.start(n));
+    cluster.all_applied(cluster.commit("after").await).await;
 }
 
 /// Removes one node that is down and one that runs. Neither of them is sure to receive the list of voters that no

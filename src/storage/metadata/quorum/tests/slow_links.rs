@@ -21,7 +21,6 @@ impl Cluster {
     }
 }
 
-/// openraft gives an append 50 ms, for the way there and back.
 #[tokio::test]
 async fn three_sites_form_a_cluster_commit_and_survive_a_killed_leader() {
     let mut cluster = Cluster::linked(3, Quality::round_trip(150));
@@ -73,4 +72,30 @@ async fn a_new_leader_does_not_send_old_entries_again() {
     cluster.links.values().for_each(|link| link.quality.lock().bytes_per_second = 30_000);
     cluster.kill(cluster.controller().await);
     cluster.all_applied(cluster.commit("after").await).await;
+}
+
+/// Each call is in time, but the follower needs many of them.
+#[tokio::test]
+async fn a_follower_that_stays_behind_holds_back_no_purge() {
+    let mut cluster = Cluster::linked(3, Quality::round_trip(0));
+    cluster.form(3).await;
+    let leader = cluster.controller().await;
+    let behind = (1..=3).find(|n| *n != leader).unwrap();
+    cluster.all_applied(cluster.commit("before").await).await;
+    cluster.kill(behind);
+    let mut indexes = Vec::new();
+    for _ in 0..70 {
+        indexes.push(cluster.node(leader).propose(large(100_000), PATIENCE).await.unwrap().0);
+    }
+    *cluster.links[&behind].quality.lock() = Quality { bytes_per_second: 2_000_000, ..Quality::round_trip(0) };
+    cluster.start(behind);
+    let (raft, upto) = (&cluster.node(leader).core.raft, indexes[69].0);
+    cluster.node(leader).snapshot_now().await.unwrap();
+    raft.wait(Some(PATIENCE)).metrics(|now| now.snapshot.is_some_and(|id| id.index >= upto), "").await.unwrap();
+    assert!(cluster.node(behind).await_applied(indexes[0], PATIENCE).await);
+    raft.trigger().purge_log(upto).await.unwrap();
+    let purged = raft.wait(Some(PATIENCE)).metrics(|now| now.purged.is_some_and(|id| id.index == upto), "").await;
+    let matched = purged.unwrap().replication.unwrap()[&RaftNodeId::from(behind)];
+    assert!(matched.unwrap().index < upto, "the purge has waited for the follower");
+    assert!(cluster.node(behind).await_applied(indexes[69], PATIENCE).await);
 }
