@@ -6,7 +6,8 @@ use crate::machine::{disk, seam};
 use crate::report;
 use highwater_metadata::encoding::{decode, encode};
 use highwater_metadata::raft::change::LogStoreChange;
-use highwater_metadata::raft::types::{LogId, SnapshotMeta};
+use highwater_metadata::raft::types::{LogId, RaftTypes};
+use openraft::type_config::alias::SnapshotMetaOf;
 use serde::Serialize;
 use std::path::Path;
 
@@ -38,7 +39,10 @@ pub(super) fn check_snapshot(entry: &LogId) {
     let end = disk::of(host, |disk| {
         let file = disk.content(Path::new(SNAPSHOT), true);
         let header_bytes = u32::from_be_bytes(file.get(8..12)?.try_into().ok()?) as usize;
-        decode::<(SnapshotMeta, u64, u64)>(file.get(16..16 + header_bytes)?, usize::MAX).ok()?.0.last_log_id
+        decode::<(SnapshotMetaOf<RaftTypes>, u64, u64)>(file.get(16..16 + header_bytes)?, usize::MAX)
+            .ok()?
+            .0
+            .last_log_id
     });
     if end.is_none_or(|end| end.index < entry.index) {
         report::fail(

@@ -139,7 +139,7 @@ mod tests {
         let (key, value) = (Some(b"\xff".as_slice().into()), Some("a\x1b[2J\n".into()));
         let record = ReceivedRecord { key, value, ..ReceivedRecord::default() };
         let mut printer = Printer { is_terminal: true, ..Printer::new(Format::Table, Some("\t".into()), Some(1)) };
-        let mut add = || futures::executor::block_on(printer.add(0, &record)).unwrap();
+        let mut add = || futures::FutureExt::now_or_never(printer.add(0, &record)).unwrap().unwrap();
         assert!(add() && !add());
         assert_eq!(String::from_utf8(printer.lines).unwrap(), "0xff\ta\\u{1b}[2J\\n\n");
     }
