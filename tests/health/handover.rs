@@ -132,11 +132,13 @@ fn a_controller_with_a_far_slower_disk_gives_up_its_role() {
     powered.start_all(Under::Shim);
     powered.create_topic("t", 1);
     let slow = json(&powered.cluster, 1, "quorum describe")["leader"].as_u64().unwrap() as u16;
-    // The other voters would take a longer sync for silence.
-    powered.set_faults(slow, &[Fault::SlowSync { below: powered.data(slow).join("metadata"), ms: 300 }]);
-    let mut changes = 1_000_000..;
+    let mut changes = 0_u64..;
     wait_for("the controller asks another voter to lead", DEADLINE, || {
-        let change = format!("retention.ms={}", changes.next().unwrap());
+        // The others must be ten times as fast, also on a busy machine. They would take a sudden long sync for silence.
+        let number = changes.next().unwrap();
+        let ms = (300 + 100 * number).min(900);
+        powered.set_faults(slow, &[Fault::SlowSync { below: powered.data(slow).join("metadata"), ms }]);
+        let change = format!("retention.ms={}", 1_000_000 + number);
         powered.cluster.cli(1, &["topic", "config", "set", "t", &change]);
         powered.cluster.log(slow).contains("this controller has a far slower disk").then_some(())
     });

@@ -140,7 +140,6 @@ mod tests {
     #[test]
     fn a_zstd_frame_of_an_obsolete_format_is_refused_in_any_place() {
         let obsolete = [0x27, 0xb5, 0x2f, 0xfd, 0, 0, 0x40, 0, 1, b'x', 0xc0, 0, 0].as_slice();
-        assert_eq!(zstd::decode_all(obsolete).unwrap(), b"x", "the library alone accepts the frame");
         let (current, skippable) = (compress(Compression::Zstd, b"x").unwrap(), [0x51, 0x2a, 0x4d, 0x18, 0, 0, 0, 0]);
         let read = |frames: &[&[u8]]| decompress(Compression::Zstd, &frames.concat(), 100).map(|bytes| bytes.len());
         assert_eq!(read(&[&current, &skippable, &current]).unwrap(), 2);

@@ -207,7 +207,7 @@ fn cut_chunks() -> RecordError {
     malformed(Compression::Snappy, "the chunks are cut off")
 }
 
-/// Refuses frames in the formats before zstd 0.8. The library would decode them, but many consumers cannot.
+/// Refuses frames in the formats before zstd 0.8. Some builds of the library decode them, but many consumers cannot.
 fn check_zstd_frames(mut bytes: &[u8]) -> Result<(), RecordError> {
     while let Some(magic) = bytes.first_chunk().copied().map(u32::from_le_bytes) {
         if magic != MAGICNUMBER && magic & MAGIC_SKIPPABLE_MASK != MAGIC_SKIPPABLE_START {
