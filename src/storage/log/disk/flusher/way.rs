@@ -54,7 +54,7 @@ impl SyncCost {
     pub(super) fn cheaper_way(self, bytes: u64, load: DiskLoad) -> Way {
         let is_cheaper_twice = bytes <= self.bytes;
         let saves_scarce_write = load.syncs >= SYNCS_OF_BUSY_DISK
-            && (bytes <= WRITE_BYTES || load.staged_bytes + bytes <= SHORT_COMMIT_BYTES);
+            && (bytes <= WRITE_BYTES || bytes <= SHORT_COMMIT_BYTES.saturating_sub(load.staged_bytes));
         if bytes <= APPEND_BYTES_MAX && (is_cheaper_twice || saves_scarce_write) { Way::Journal } else { Way::Segment }
     }
 }
@@ -72,5 +72,11 @@ mod tests {
         assert_eq!([largest_journaled(12, 0, 0), largest_journaled(24, 7, 0)], [12, 24]);
         assert_eq!([largest_journaled(12, 8, 0), largest_journaled(12, 100, 1 << 20)], [64, 32]);
         assert_eq!(largest_journaled(64, 100, 1 << 20), 64, "an operator can give the journal all that it takes");
+    }
+
+    #[test]
+    fn a_log_that_cannot_tell_its_bytes_syncs_its_segment() {
+        let load = DiskLoad { syncs: 100, staged_bytes: 1 };
+        assert_eq!(SyncCost { bytes: 24 << 10 }.cheaper_way(u64::MAX, load), Way::Segment);
     }
 }
