@@ -127,6 +127,44 @@ pub fn start_under_load(nodes: &mut FixedNodes) -> Load {
     Load::start_slow(&nodes.bootstrap(), "t", PARTITIONS, Duration::from_millis(20))
 }
 
+/// The last release keeps its lease for five seconds if the candidate is its own leader.
+#[test]
+#[ignore = "slow upgrade: needs the binary of .ci/released"]
+fn a_restarted_controller_needs_few_campaigns_for_the_vote_of_the_last_release() {
+    if !have(LAST_RELEASE, &["--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut nodes = FixedNodes::in_network(87, Path::new(LAST_RELEASE), folder.path(), Format::One);
+    nodes.start_all();
+    nodes.binary = HIGHWATER.into();
+    for node in 2..=3 {
+        nodes.stop(node);
+        nodes.start(node);
+        wait_ready(&nodes, node);
+    }
+    nodes.stop(1);
+    nodes.binary = LAST_RELEASE.into();
+    let controller = |nodes: &FixedNodes| {
+        let status = nodes.cli(&["cluster", "status"]).stdout();
+        (2..=3).find(|node| status.contains(&format!("controller  {node} (term")))
+    };
+    wait_for("this build leads", DEADLINE, || controller(&nodes));
+    nodes.start(1);
+    wait_ready(&nodes, 1);
+    let leader = wait_for("this build leads on", DEADLINE, || controller(&nodes));
+
+    nodes.binary = HIGHWATER.into();
+    nodes.kill(5 - leader);
+    nodes.kill(leader);
+    let before = nodes.log(leader).len();
+    nodes.start(leader);
+    let log = wait_for("the restarted node serves", DEADLINE, || {
+        Some(nodes.log(leader).split_off(before)).filter(|log| log.contains("health: ready"))
+    });
+    assert!(log.matches("this node campaigns").count() < 4, "{log}");
+}
+
 fn restart(nodes: &mut FixedNodes, load: &Load, node: u16, binary: &str) {
     nodes.binary = binary.into();
     nodes.start(node);

@@ -12,8 +12,8 @@ use highwater_ids::RaftIndex;
 use highwater_platform::clock;
 use highwater_platform::tls::connector::Connector;
 use highwater_platform::tls::grpc::{ChannelLimits, ChannelPool};
-use highwater_proto::cluster::DescribeRequest;
 use highwater_proto::cluster::cluster_client::ClusterClient;
+use highwater_proto::cluster::{CampaignRequest, DescribeRequest};
 use highwater_proto::raft::RaftMessage;
 use highwater_proto::raft::raft_client::RaftClient;
 use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint};
@@ -21,6 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 const SMALL_LANE: ChannelLimits = ChannelLimits {
@@ -159,7 +160,13 @@ impl Caller {
         Ok(async move {
             // Note when the peer was asked. Its answer may lie here for a while, and the peer may be gone by then.
             let asked = clock::now();
-            let message = caller.send(Method::Append, payload, times).await?;
+            let message = caller.send(Method::Append, payload, times).await;
+            let is_unread =
+                matches!(&message, Err(CallError::Status(_, status)) if status.code() == Code::InvalidArgument);
+            if is_unread || (message.is_ok() && !is_heartbeat) {
+                caller.transport.contacts.note_fitness(caller.target, !is_unread);
+            }
+            let message = message?;
             let answer = match decode_message(&message.payload)? {
                 AppendEntriesResponse::Success => Ok(last),
                 AppendEntriesResponse::PartialSuccess(held) => Ok(held.clamp(prev, last)),
@@ -182,14 +189,36 @@ impl Caller {
 
     /// Fails for a peer of a skipped release. Such a peer may purge its log before it finds that it cannot read a snapshot.
     pub(super) async fn check_release(&self) -> Result<(), CallError> {
-        let address = || self.address.clone();
-        let channel = self.transport.small_lane.get(&self.address).map_err(|e| CallError::Address(address(), e))?;
-        match ClusterClient::new(channel).describe(DescribeRequest::default()).await {
-            Ok(answer) if Level::of_range(answer.get_ref().levels) < Level::OLDEST => Err(CallError::TooOld(address())),
-            // A peer that serves only Raft has no release.
-            Err(status) if status.code() != Code::Unimplemented => Err(CallError::Status(address(), Box::new(status))),
-            _ => Ok(()),
+        let can_read = self.newest_level().await?.is_none_or(|level| level >= Level::OLDEST);
+        self.transport.contacts.note_fitness(self.target, can_read);
+        if can_read { Ok(()) } else { Err(CallError::TooOld(self.address.clone())) }
+    }
+
+    /// Asks a voter of release 0.5 to campaign, if it is still in `term`. Returns whether it does so.
+    pub(super) async fn ask_old_voter_to_campaign(&self, term: u64) -> Result<bool, CallError> {
+        if self.newest_level().await? != Some(Level::OLDEST) {
+            return Ok(false);
         }
+        let request = CampaignRequest { cluster_id: self.cluster_id(), term };
+        Ok(self.cluster_client()?.campaign(request).await.is_ok())
+    }
+
+    /// Returns the newest level that the peer's release knows. A peer that serves only Raft has no release.
+    async fn newest_level(&self) -> Result<Option<Level>, CallError> {
+        match self.cluster_client()?.describe(DescribeRequest::default()).await {
+            Ok(answer) => Ok(Some(Level::of_range(answer.get_ref().levels))),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(CallError::Status(self.address.clone(), Box::new(status))),
+        }
+    }
+
+    fn cluster_client(&self) -> Result<ClusterClient<Channel>, CallError> {
+        let channel = self.transport.small_lane.get(&self.address);
+        Ok(ClusterClient::new(channel.map_err(|e| CallError::Address(self.address.clone(), e))?))
+    }
+
+    fn cluster_id(&self) -> String {
+        self.transport.cluster.get().map_or_else(String::new, |id| id.to_string())
     }
 
     /// Whether no majority answers this leader. One that was just elected has heard nobody yet, which means nothing.
@@ -205,7 +234,7 @@ impl Caller {
         let is_bulk = matches!(method, Method::InstallSnapshot) || payload.len() > BULK_BYTES;
         let lane = if is_bulk { &self.transport.bulk_lane } else { &self.transport.small_lane };
         let message = RaftMessage {
-            cluster_id: self.transport.cluster.get().map_or_else(String::new, |id| id.to_string()),
+            cluster_id: self.cluster_id(),
             target_directory_id: self.target.directory.to_string(),
             payload,
             cut_off: matches!(method, Method::Append) && self.is_cut_off(),

@@ -44,6 +44,8 @@ pub(crate) struct ContactAges {
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
     peers: Mutex<BTreeMap<RaftNodeId, Contact>>,
+    /// Peers that cannot read the log. They answer heartbeats, but help to commit nothing.
+    unfit: Mutex<BTreeSet<RaftNodeId>>,
     /// This node, and the voter sets, each of which needs a majority.
     voters: Mutex<(RaftNodeId, Vec<BTreeSet<RaftNodeId>>)>,
 }
@@ -54,10 +56,22 @@ pub const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
     pub(crate) fn heard(&self, peer: RaftNodeId, asked: Instant) {
+        if self.unfit.lock().contains(&peer) {
+            return;
+        }
         let mut peers = self.peers.lock();
         let new = Contact { heard_at: asked, caught_up_at: None, append_time: None, limits: None };
         let contact = peers.entry(peer).or_insert(new);
         contact.heard_at = contact.heard_at.max(asked);
+    }
+
+    /// Notes whether the peer can read what it was sent last. If not, it counts as silent.
+    pub(crate) fn note_fitness(&self, peer: RaftNodeId, can_read: bool) {
+        if can_read {
+            self.unfit.lock().remove(&peer);
+        } else {
+            self.unfit.lock().insert(peer);
+        }
     }
 
     /// Notes that the peer's log ends where the leader's does.
@@ -136,6 +150,7 @@ impl Contacts {
     /// Forgets peers that are no members any more.
     pub(crate) fn retain(&self, is_member: impl Fn(&RaftNodeId) -> bool) {
         self.peers.lock().retain(|peer, _| is_member(peer));
+        self.unfit.lock().retain(is_member);
     }
 }
 
@@ -160,6 +175,20 @@ mod tests {
         contacts.retain(|_| false);
         assert_eq!(contacts.ages(peer, at(60)), ContactAges::default());
     }
+
+    #[test]
+    fn a_peer_that_cannot_read_the_log_counts_as_silent() {
+        let (contacts, peer, start) = (Contacts::default(), RaftNodeId::from(2), clock::now());
+        let later = start + Duration::from_secs(9);
+        contacts.heard(peer, start);
+        contacts.note_fitness(peer, false);
+        contacts.heard(peer, later);
+        assert_eq!(contacts.ages(peer, later).heard, Some(Duration::from_secs(9)));
+        contacts.note_fitness(peer, true);
+        contacts.heard(peer, later);
+        assert_eq!(contacts.ages(peer, later).heard, Some(Duration::ZERO));
+    }
+
     #[test]
     fn a_majority_of_every_voter_set_counts() {
         let contacts = Contacts::default();

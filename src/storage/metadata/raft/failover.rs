@@ -21,6 +21,7 @@ use openraft::ServerState;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -52,6 +53,8 @@ pub(crate) struct Failover {
     changed: Arc<Notify>,
     /// When the Raft core last took a message of a leader that can commit.
     followed: Arc<Mutex<Option<Instant>>>,
+    /// Whether a majority has let this node campaign since its start.
+    has_stood: Arc<AtomicBool>,
     /// When the Raft core got the append that it has not finished yet.
     pub appending_since: Arc<Mutex<Option<Instant>>>,
     pub signs: Arc<LeaderSigns>,
@@ -67,8 +70,9 @@ impl Failover {
         silence: Duration,
     ) -> Failover {
         let election_state = Arc::new(Mutex::new(ElectionState::new(me, silence, clock::now())));
-        let (changed, followed, appending_since, signs) = Default::default();
-        let failover = Failover { raft, me, transport, log, election_state, changed, followed, appending_since, signs };
+        let (changed, followed, has_stood, appending_since, signs) = Default::default();
+        let failover =
+            Failover { raft, me, transport, log, election_state, changed, followed, has_stood, appending_since, signs };
         tokio::spawn(failover.clone().watch_leader());
         tokio::spawn(failover.clone().campaign_when_due());
         tokio::spawn(failover.clone().measure_round_trips());
@@ -271,12 +275,33 @@ impl Failover {
             }
             election_state.election_began(now);
         }
+        if self.ends_old_leases(&granted).await {
+            return Ok(());
+        }
         let outranked = granted.iter().any(|voter| *voter > self.me);
         logging::info!(after = ?clock::now().saturating_duration_since(began), ?granted, "this node campaigns");
         for _ in 0..if outranked { 2 } else { 1 } {
             self.raft.trigger().elect(false).await?;
         }
         Ok(())
+    }
+
+    /// A voter of release 0.5 keeps its lease if the candidate is its own leader, as this node may be after a restart. So
+    /// the first election asks such voters to campaign instead. Returns whether one of them does so.
+    async fn ends_old_leases(&self, granted: &BTreeSet<RaftNodeId>) -> bool {
+        let led = self.raft.metrics().borrow_watched().vote.leader_id;
+        if self.has_stood.swap(true, Ordering::Relaxed) || led.node_id != self.me {
+            return false;
+        }
+        let mut has_asked = false;
+        for voter in granted.iter().copied().filter(|voter| *voter != self.me) {
+            let Some(address) = self.address(voter) else { continue };
+            let caller = self.transport.caller(voter, address);
+            let timeout = CONNECT_TIMEOUT + self.round_trip(voter).unwrap_or(ROUND_TRIP_UNKNOWN) * 2;
+            let asked = tokio::time::timeout(timeout, caller.ask_old_voter_to_campaign(led.term)).await;
+            has_asked |= matches!(asked, Ok(Ok(true)));
+        }
+        has_asked
     }
 
     /// Keeps an idle connection to the leader, and dials the leader when that breaks.
