@@ -31,8 +31,7 @@ fn a_node_does_not_start_beside_an_old_one_which_is_refused_after_a_full_stop() 
     let directory_id = nodes.identity(3)["directory_id"].as_str().expect("an id").to_string();
     let (runtime, address) = (Runtime::new().expect("a runtime"), nodes.cluster_address(3));
     let old = OldNode(DescribeAnswer { node_id: 3, directory_id: directory_id.clone(), ..Default::default() });
-    let listener = runtime.block_on(tokio::net::TcpListener::bind(&address)).expect("a port");
-    runtime.spawn(Server::builder().add_service(old).serve_with_incoming(TcpIncoming::from(listener)));
+    old.serve(&runtime, &address);
     assert_start_refused(&mut nodes, "node 3 runs a release before 0.5");
     drop(runtime);
 
@@ -49,9 +48,17 @@ fn a_node_does_not_start_beside_an_old_one_which_is_refused_after_a_full_stop() 
     let outcome =
         wait_for("the controller responds", DEADLINE, || (1..=2).find_map(|it| runtime.block_on(join_at(it))));
     assert!(matches!(&outcome, Outcome::Refused(why) if why.contains("upgrade node 3 to release 0.5")), "{outcome:?}");
-    // Its registration still names the old release.
+
+    // Its registration still names the old release. Another old node, which is shut out as well, must not hold it back.
+    let directory_id = nodes.identity(2)["directory_id"].as_str().expect("an id").to_string();
+    nodes.kill(2);
+    OldNode(DescribeAnswer { node_id: 2, directory_id, ..Default::default() })
+        .serve(&runtime, &nodes.cluster_address(2));
     nodes.start(3);
-    wait_ready(&nodes, 3);
+    wait_for("node 3 serves", DEADLINE, || nodes.log(3).contains("health: ready").then_some(()));
+    drop(runtime);
+    nodes.start(2);
+    wait_ready(&nodes, 2);
     story::check_writes(&nodes);
 }
 
@@ -114,8 +121,13 @@ fn a_skipped_release_is_refused_and_upgraded_with_a_full_stop() {
     wait_for("the old node is told its step", DEADLINE, || {
         nodes.log(3).contains("upgrade node 3 to release 0.5").then_some(())
     });
-    // Elections take place beside the old node.
     nodes.binary = HIGHWATER.into();
+    // It answers heartbeats, but cannot help to commit anything.
+    wait_for("the old voter counts as silent", DEADLINE, || {
+        let status = type_in(&nodes, "cluster status").stdout();
+        (status.contains("1,2,3") && !status.contains("all answer")).then_some(())
+    });
+    // Elections take place beside the old node.
     for node in 1..=2 {
         nodes.kill(node);
         nodes.start(node);
@@ -167,6 +179,13 @@ fn start_majority(nodes: &mut FixedNodes) {
 /// The cluster port of a node that announces no levels. It takes every call for `Describe`.
 #[derive(Clone)]
 struct OldNode(DescribeAnswer);
+
+impl OldNode {
+    fn serve(self, runtime: &Runtime, address: &str) {
+        let listener = runtime.block_on(tokio::net::TcpListener::bind(address)).expect("a port");
+        runtime.spawn(Server::builder().add_service(self).serve_with_incoming(TcpIncoming::from(listener)));
+    }
+}
 
 impl NamedService for OldNode {
     const NAME: &'static str = "highwater.cluster.v1.Cluster";

@@ -31,7 +31,11 @@ pub fn check_before_start(config: &QuorumConfig, format: FormatGuard) -> Members
             if format.needed_level() >= Level::OLDEST {
                 return Ok(());
             }
-            check_all(&ask_others(&connector, me, members).await, Level::newest())?;
+            let answers = ask_others(&connector, me, members).await;
+            // Once the cluster has a level, the old nodes are shut out, and each of them may be upgraded by itself.
+            if !answers.iter().any(|answer| answer.has_level) {
+                check_all(&answers, Level::newest())?;
+            }
             // On a full disk, the metadata store has given a part of its reserve back by now.
             format.prepare(Level::OLDEST).await
         })

@@ -136,6 +136,7 @@ impl cluster_server::Cluster for ClusterService {
             controller: self.node.controller_hint(),
             version: levels::own_version(),
             levels: levels::own_range(),
+            has_level: image.stored_level().is_some(),
             has_existing_cluster: self.controller.config.existing_cluster.is_some(),
             called_by: self.node.caller().unwrap_or_default(),
             saved_configs: (!request.get_ref().cluster_id.is_empty()).then(|| self.replicas.answer_saved_configs()),
