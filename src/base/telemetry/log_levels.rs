@@ -1,7 +1,8 @@
 //! The levels of this node's loggers, which HIGHWATER_LOG sets and which can change while the node runs.
 //!
 //! A logger is a target of `tracing`: a crate, or a module of Highwater such as `highwater::replica`. Levels have
-//! Kafka's names, because Kafka's tools set them. FATAL silences a logger.
+//! Kafka's names, because Kafka's tools set them. FATAL silences a logger. Those tools refuse colons, so each
+//! logger also has a name with dots, such as `highwater.replica`.
 
 use super::former_names::{present_directives, with_present_names};
 use parking_lot::Mutex;
@@ -71,7 +72,11 @@ impl LogLevels {
         let named = directives(&filter).map(|(logger, _)| logger.to_string());
         let names: BTreeSet<String> =
             CRATES.iter().map(|name| name.to_string()).chain(rooms).chain(named).chain([ROOT.to_string()]).collect();
-        names.into_iter().map(|name| (name.clone(), level(&filter, &name))).collect()
+        let spellings = |name: String| {
+            let level = level(&filter, &name);
+            [(name.replace("::", "."), level), (name, level)]
+        };
+        names.into_iter().flat_map(spellings).collect()
     }
 
     /// Sets the levels of some loggers: all of them, or none if one is refused. `None` restores the level from the
@@ -80,9 +85,10 @@ impl LogLevels {
     pub fn change(&self, wanted: &[(String, Option<String>)], validate_only: bool) -> Result<(), LevelError> {
         let mut changed = self.changed.lock();
         let mut next = changed.clone();
-        for (logger, level) in wanted {
+        for (given, level) in wanted {
+            let logger = &if self.is_known(given) { given.clone() } else { given.replace('.', "::") };
             if !self.is_known(logger) {
-                return Err(LevelError::UnknownLogger(logger.chars().take(NAME_BYTES_MAX).collect()));
+                return Err(LevelError::UnknownLogger(given.chars().take(NAME_BYTES_MAX).collect()));
             }
             let level = match level {
                 None => None,
@@ -202,6 +208,17 @@ mod tests {
         assert_eq!(*applied.lock(), before);
         let many = (0..200).map(|number| (format!("highwater::m{number}"), Some("INFO".to_string())));
         assert_eq!(levels.change(&many.collect::<Vec<_>>(), false), Err(LevelError::TooMany));
+    }
+
+    #[test]
+    fn a_name_with_dots_is_the_same_logger() {
+        let (levels, applied) = levels("info");
+        assert_eq!(levels.all()["highwater.replica"], "INFO");
+        set(&levels, "highwater.replica", Some("DEBUG")).unwrap();
+        assert_eq!(*applied.lock(), "info,highwater::replica=DEBUG");
+        assert_eq!(["highwater.replica", "highwater::replica"].map(|logger| levels.all()[logger]), ["DEBUG"; 2]);
+        set(&levels, "highwater.replica", None).unwrap();
+        assert_eq!(*applied.lock(), "info");
     }
 
     #[test]
