@@ -308,7 +308,8 @@ fn endpoint(address: &str) -> Result<Endpoint, String> {
 
 /// Turns the failure of a call into an error for a person.
 pub fn call_error(status: Status) -> anyhow::Error {
-    if status.code() == Code::Unimplemented && status.message().is_empty() {
+    let lacks_method = status.message().is_empty() || status.message().starts_with("no service answers");
+    if status.code() == Code::Unimplemented && lacks_method {
         return anyhow::anyhow!(
             "the node runs an earlier release, which lacks this command; upgrade the node, or use that release's program"
         );
