@@ -73,9 +73,11 @@ fn replicas_are_spread_over_racks_and_consumers_read_in_their_own() {
         consumer.assign(&assignment).expect("assigned");
         (consumer, from)
     };
-    // Checks that offsets follow one another, even when the consumer changes replicas.
+    // Checks that offsets follow one another, even when the consumer changes replicas. Statistics come before records,
+    // so a poll must last long enough to take all that a pause has piled up.
     let next = |consumer: &BaseConsumer<FetchedFrom>, expected: &mut i64| {
-        while let Some(Ok(message)) = consumer.poll(Duration::from_millis(10)) {
+        while let Some(polled) = consumer.poll(Duration::from_secs(1)) {
+            let Ok(message) = polled.inspect_err(|error| eprintln!("at offset {expected}: {error}")) else { return };
             assert_eq!(message.offset(), *expected, "a record is missing or came twice");
             *expected += 1;
             if *expected % 100 == 0 {

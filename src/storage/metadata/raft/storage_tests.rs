@@ -2,7 +2,8 @@
 #![allow(clippy::disallowed_methods, reason = "looks at the folder from outside")]
 
 use super::applied_times::AppliedTimes;
-use super::key_value::{KeyValueStore, WriteBatch};
+use super::key_value::{KeyValueStore, Pairs, WriteBatch};
+use super::log_reader::{LogReader, key};
 use super::log_store::{LogStore, LogStoreError};
 use super::reserve::Reserve;
 use super::sled_store::{SledStore, SyncFile};
@@ -20,7 +21,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, StorageError};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -167,6 +168,54 @@ async fn a_damaged_log_is_an_error_not_a_shorter_log() {
         db.insert(b"mpurged", &[7u8][..]).unwrap();
     });
     assert!(matches!(LogStore::open(folder.path()), Err(LogStoreError::Meta { .. })));
+}
+
+/// A store that loses keys in the middle of a read, once it has returned the first part of entry 1.
+struct CutWhileRead {
+    db: Arc<dyn KeyValueStore>,
+    lost: Vec<[u8; 11]>,
+    is_cut: AtomicBool,
+}
+
+impl CutWhileRead {
+    fn has(&self, key: &[u8]) -> bool {
+        !self.is_cut.load(Ordering::Relaxed) || self.lost.iter().all(|lost| lost != key)
+    }
+}
+
+impl KeyValueStore for CutWhileRead {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, LogStoreError> {
+        Ok(self.db.get(key)?.filter(|_| self.has(key)))
+    }
+
+    fn range(&self, keys: std::ops::Range<&[u8]>) -> Pairs<'_> {
+        Box::new(self.db.range(keys).filter(|pair| {
+            let (found, _) = pair.as_ref().unwrap();
+            let has = self.has(found);
+            self.is_cut.fetch_or(*found == key(1, 0), Ordering::Relaxed);
+            has
+        }))
+    }
+
+    fn write(&self, batch: WriteBatch) -> Result<(), LogStoreError> {
+        self.db.write(batch)
+    }
+
+    fn keep_space(&self) {}
+}
+
+#[tokio::test]
+async fn a_truncation_during_a_read_for_a_follower_is_no_damage() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut log = LogStore::open(folder.path()).unwrap();
+    log.blocking_append((0..3).map(|index| entry(index, 5_000))).await.unwrap();
+    let read_losing = async |lost: Vec<[u8; 11]>| {
+        let db = Arc::new(CutWhileRead { db: log.reader().db, lost, is_cut: AtomicBool::new(false) });
+        LogReader { db, ..log.reader() }.limited_get_log_entries(0, 3).await
+    };
+    assert_eq!(read_losing(Vec::new()).await.unwrap().len(), 3);
+    assert!(read_losing(vec![key(1, 0), key(1, 1), key(2, 0), key(2, 1)]).await.unwrap().is_empty());
+    assert!(read_losing(vec![key(1, 1)]).await.is_err(), "the end of the log is there, so this is damage");
 }
 
 #[tokio::test]
