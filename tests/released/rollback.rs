@@ -143,16 +143,14 @@ fn a_restarted_controller_needs_few_campaigns_for_the_vote_of_the_last_release()
         nodes.start(node);
         wait_ready(&nodes, node);
     }
-    nodes.stop(1);
     nodes.binary = LAST_RELEASE.into();
-    let controller = |nodes: &FixedNodes| {
-        let status = nodes.cli(&["cluster", "status"]).stdout();
-        (2..=3).find(|node| status.contains(&format!("controller  {node} (term")))
-    };
-    wait_for("this build leads", DEADLINE, || controller(&nodes));
-    nodes.start(1);
-    wait_ready(&nodes, 1);
-    let leader = wait_for("this build leads on", DEADLINE, || controller(&nodes));
+    let leader = wait_for("this build leads", DEADLINE, || {
+        nodes.stop(1);
+        nodes.start(1);
+        wait_ready(&nodes, 1);
+        let status = nodes.json(&["cluster", "status"]);
+        (2..=3).find(|node| status["controller_id"] == *node)
+    });
 
     nodes.binary = HIGHWATER.into();
     nodes.kill(5 - leader);

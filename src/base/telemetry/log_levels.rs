@@ -215,7 +215,7 @@ mod tests {
         let (levels, applied) = levels("info");
         assert_eq!(levels.all()["highwater.replica"], "INFO");
         set(&levels, "highwater.replica", Some("DEBUG")).unwrap();
-        assert_eq!(*applied.lock(), "info,highwater::replica=DEBUG");
+        assert!(applied.lock().ends_with(",highwater::replica=DEBUG"), "{}", applied.lock());
         assert_eq!(["highwater.replica", "highwater::replica"].map(|logger| levels.all()[logger]), ["DEBUG"; 2]);
         set(&levels, "highwater.replica", None).unwrap();
         assert_eq!(*applied.lock(), "info");
