@@ -19,8 +19,9 @@ mod redrive;
 mod revive;
 
 const DEADLINE: Duration = Duration::from_secs(90);
-/// No session or lock ends because the machine stalls.
-const SETTINGS: [&str; 5] = [
+/// No session or lock ends because the machine stalls, or because a restarted node gets its leaderships back.
+const SETTINGS: [&str; 6] = [
+    "auto.leader.rebalance.enable=false",
     "group.share.session.timeout.ms=600000",
     "group.share.max.session.timeout.ms=600000",
     "group.share.record.lock.duration.ms=600000",
