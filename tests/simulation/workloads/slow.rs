@@ -60,7 +60,10 @@ pub async fn play(run: Rc<Run>) {
     let client = Client::new(&run.cluster, "slow-operator");
     for (topic, min_isr) in TOPICS {
         // A fault may take a node's data at any moment, so each record needs two copies until the finale.
-        let min_isr = if run.plan.may_lose_data() { min_isr.max(2) } else { min_isr }.to_string();
+        let lowest = if run.plan.may_lose_data() { 2 } else { 1 };
+        // The workload `health` wants a verdict that clients work while a node stays broken.
+        let highest = if run.plan.lasting.is_some() && run.plan.has_workload("health") { 2 } else { 3 };
+        let min_isr = min_isr.clamp(lowest, highest).to_string();
         let configs =
             [("min.insync.replicas", &*min_isr), ("highwater.durability", "sync"), ("segment.bytes", "1048576")];
         client.create_topic(topic, PARTITIONS, &configs).await;
@@ -114,10 +117,13 @@ async fn finale(run: &Run) {
     }
     wait_until_whole(&witness, WHOLE_MAX).await;
     let client = Client::new(&run.cluster, "slow-finale");
-    within(WHOLE_MAX, "the minimum ISR was not lowered", async || {
-        client.set_configs(None, (ResourceType::Topic, TOPICS[0].0), &[("min.insync.replicas", "1")]).await
-    })
-    .await;
+    for (topic, min_isr) in TOPICS {
+        within(WHOLE_MAX, "the minimum ISR was not set", async || {
+            let configs = [("min.insync.replicas", &*min_isr.to_string())];
+            client.set_configs(None, (ResourceType::Topic, topic), &configs).await
+        })
+        .await;
+    }
 
     let condition = if chance.one_in(2) { *chance.choose(&SICK) } else { *chance.choose(&NOT_SICK) };
     let (round_trip, is_killed) = (Duration::from_millis(chance.between(30, 81)), chance.one_in(2));
