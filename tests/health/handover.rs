@@ -229,6 +229,20 @@ fn a_broker_whose_metadata_disk_hangs_loses_its_leaderships() {
     wait_for_leading(true);
 }
 
+#[test]
+fn a_voter_whose_idle_metadata_disk_hangs_stands_in_for_no_other() {
+    let mut powered = PowerCutCluster::new("idle-metadata", 3);
+    powered.start_all(Under::Shim);
+    let cluster = &powered.cluster;
+    wait_for_verdict(cluster, "healthy", "");
+    let (node, other) = if json(cluster, 1, "quorum describe")["leader"] == 2 { (3, "2") } else { (2, "3") };
+    powered.set_faults(node, &[Fault::SlowSync { below: powered.data(node).join("metadata"), ms: 60_000 }]);
+    wait_for("the other voter is needed", DEADLINE, || {
+        let refusal = cluster.cli(1, &["broker", "can-stop", other]).stderr();
+        refusal.contains("the metadata quorum would have no majority").then_some(())
+    });
+}
+
 /// An idle disk that hangs counts as slow before its canary fails.
 #[test]
 #[ignore = "slow: .ci/slow runs it"]

@@ -18,6 +18,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The probes are open to everybody, so the checks of one node write no more often than this.
+const WRITE_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) type Outcome = Result<Arc<StopDecision>, Status>;
 /// The newest outcome, with the time at which its check began. Callers queue here and share the next outcome, because
@@ -31,11 +33,12 @@ pub(crate) struct StopCheck {
     examiner: Arc<Examiner>,
     newest: Newest,
     newest_brief: Newest,
+    written_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl StopCheck {
     pub(crate) fn new(parts: Arc<AdminParts>, examiner: Arc<Examiner>) -> StopCheck {
-        StopCheck { parts, examiner, newest: Arc::default(), newest_brief: Arc::default() }
+        StopCheck { parts, examiner, newest: Arc::default(), newest_brief: Arc::default(), written_at: Arc::default() }
     }
 
     /// Returns a decision from facts that are newer than this call. UNAVAILABLE if the node cannot get such facts.
@@ -72,6 +75,7 @@ impl StopCheck {
 
     async fn gather(&self) -> Outcome {
         let health = self.examiner.examine_anew(false).await.ok_or_else(errors::stopping)?;
+        self.make_voters_write().await;
         let report = roll_call::take(|| self.report()).await?;
         if !self.parts.quorum.await_applied(RaftIndex(report.committed_index), STEP_TIMEOUT).await {
             return Err(Status::unavailable("this node's metadata is behind the controller's"));
@@ -80,6 +84,15 @@ impl StopCheck {
         let all = (image.topics.iter())
             .flat_map(|(id, topic)| (0..).take(topic.partitions.len()).map(|number| TopicPartition::new(*id, number)));
         Ok(Arc::new(threads::blocking(|| decision(&report, &image, Some(health), all))))
+    }
+
+    /// A voter whose disk hangs responds until it has to store an entry. The roll call then finds it silent.
+    async fn make_voters_write(&self) {
+        let mut written_at = self.written_at.lock().await;
+        if written_at.is_none_or(|at| at.elapsed() > WRITE_EVERY) {
+            let _the_roll_call_judges = self.parts.controller.submit(Intent::Barrier, STEP_TIMEOUT).await;
+            *written_at = Some(Instant::now());
+        }
     }
 
     async fn report(&self) -> Option<DescribeQuorumResponse> {
