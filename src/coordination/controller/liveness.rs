@@ -6,6 +6,7 @@
 //! connection lost ────→ dial the same address once ─→ refused / unreachable / silent → fence now
 //!                                                  └→ connected → proves nothing: the session decides
 //! tick ───────────────→ sessions older than the timeout → fence (all in one command)
+//!                    └→ brokers that are heard but not reached → fence, if most others are reached
 //! became controller ──→ clocks start anew; dial every unfenced broker at once
 //! ```
 //!
@@ -26,6 +27,9 @@ use std::time::{Duration, Instant};
 
 /// How often [`Liveness::tick`] is called.
 pub const TICK_EVERY: Duration = Duration::from_millis(50);
+/// A broker is fenced after it has sent heartbeats for this long without being reached. It hears of no new leaders, and a
+/// firewall before it may also stop its clients and followers.
+const UNREACHED_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
@@ -61,6 +65,8 @@ pub struct Heartbeat {
     pub applied: RaftIndex,
     pub ready: bool,
     pub wants_shutdown: bool,
+    /// Whether the broker responds to the controller's own calls.
+    pub is_reached: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +90,8 @@ struct Session {
     epoch: BrokerEpoch,
     /// Time of the last heartbeat, or of the last restart of the clocks.
     heard: Instant,
+    /// The first of the latest heartbeats that all came while the broker was not reached.
+    unreached_since: Option<Instant>,
     /// The stream of the last heartbeat, until that stream is lost.
     connection: Option<u64>,
     dial: Option<Dial>,
@@ -160,6 +168,7 @@ impl Liveness {
         let propose_again = self.timing.propose_again;
         let session = self.session(beat.broker, broker, now);
         session.heard = now;
+        session.unreached_since = session.unreached_since.or(Some(now)).filter(|_| !beat.is_reached);
         session.connection = Some(beat.connection);
         session.dial = None;
         session.gone = false;
@@ -246,14 +255,15 @@ impl Liveness {
         // This process was away or cut off, so the heartbeats that it missed say nothing about the brokers.
         let away = since_tick > TICK_EVERY + self.timing.away || self.is_cut_off(quorum_ack_age);
         if away {
-            self.sessions.values_mut().for_each(|session| session.heard = now);
+            self.sessions.values_mut().for_each(|session| (session.heard, session.unreached_since) = (now, None));
             return Vec::new();
         }
-        let (mut expired, mut gone) = (Vec::new(), Vec::new());
+        let (mut expired, mut gone, reaches_most) = (Vec::new(), Vec::new(), self.reaches_most(image));
         for (id, session) in &mut self.sessions {
             let unfenced = image.brokers.get(id).is_some_and(|b| !b.fenced);
             let silent = now.saturating_duration_since(session.heard) >= self.timing.session;
-            let to_fence = unfenced && (session.gone || silent);
+            let unreached = session.unreached_since.is_some_and(|since| now >= since + UNREACHED_MAX);
+            let to_fence = unfenced && (session.gone || silent || (unreached && reaches_most));
             if to_fence && due(session.fence_proposed, now, self.timing.propose_again) {
                 session.fence_proposed = Some(now);
                 if session.gone { &mut gone } else { &mut expired }.push((*id, session.epoch));
@@ -262,6 +272,12 @@ impl Liveness {
         let fence = |brokers: Vec<_>, reason| (!brokers.is_empty()).then_some(Effect::Fence { brokers, reason });
         let expired = fence(expired, FenceReason::SessionExpired);
         expired.into_iter().chain(fence(gone, FenceReason::ConnectionLost)).collect()
+    }
+
+    /// Whether most unfenced brokers are reached. If not, the fault is rather the controller's, and they should serve on.
+    fn reaches_most(&self, image: &Image) -> bool {
+        let unfenced = self.sessions.iter().filter(|(id, _)| image.brokers.get(*id).is_some_and(|b| !b.fenced));
+        unfenced.map(|(_, session)| if session.unreached_since.is_none() { 1 } else { -1 }).sum::<i32>() > 0
     }
 
     fn is_cut_off(&self, quorum_ack_age: Option<Duration>) -> bool {
@@ -313,6 +329,7 @@ impl Session {
         Session {
             epoch,
             heard: now,
+            unreached_since: None,
             connection: None,
             dial: None,
             gone: false,
@@ -330,7 +347,8 @@ fn due(proposed: Option<Instant>, now: Instant, again: Duration) -> bool {
 /// has reached that index has seen its own registration, and so every topic and epoch that was committed before it.
 fn may_unfence(broker: &Broker, beat: &Heartbeat) -> bool {
     let registered_at = u64::try_from(beat.epoch.0).unwrap_or(u64::MAX);
-    broker.fenced && !broker.shutting_down && beat.ready && !beat.wants_shutdown && beat.applied.0 >= registered_at
+    let is_caught_up = beat.is_reached && beat.applied.0 >= registered_at;
+    broker.fenced && !broker.shutting_down && beat.ready && !beat.wants_shutdown && is_caught_up
 }
 
 #[cfg(test)]

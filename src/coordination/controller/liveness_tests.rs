@@ -12,6 +12,7 @@ struct Story {
     log: Vec<String>,
     /// Time since a majority last answered, as given to `dialed`.
     quorum: Option<Duration>,
+    unreached: Vec<i32>,
 }
 
 impl Story {
@@ -24,6 +25,7 @@ impl Story {
             now: 0,
             log: Vec::new(),
             quorum: Some(Duration::ZERO),
+            unreached: Vec::new(),
         }
     }
 
@@ -63,6 +65,7 @@ impl Story {
             applied: RaftIndex(applied),
             ready,
             wants_shutdown: false,
+            is_reached: !self.unreached.contains(&id),
         };
         let (verdict, effects) = self.liveness.heartbeat(self.at(self.now), &self.image, &beat);
         match verdict {
@@ -142,6 +145,25 @@ fn a_silent_broker_is_fenced_when_its_session_ends() {
     story.set(3, |b| b.fenced = true);
     story.run(9000, &[1, 2]);
     story.expect(&[]);
+}
+
+#[test]
+fn a_broker_that_is_heard_but_not_reached_is_fenced_unless_most_are_like_it() {
+    let mut story = settled();
+    story.unreached = vec![2, 3];
+    story.run(9000, &[1, 2, 3]);
+    story.expect(&[]);
+    story.unreached.clear();
+    story.run(10_000, &[1, 2, 3]);
+    story.unreached = vec![3];
+    story.run(15_100, &[1, 2, 3]);
+    story.expect(&["15100 fence 3 session"]);
+    story.set(3, |b| b.fenced = true);
+    story.run(20_000, &[1, 2, 3]);
+    story.expect(&[]);
+    story.unreached.clear();
+    story.run(20_100, &[1, 2, 3]);
+    story.expect(&["20100 unfence 3"]);
 }
 
 #[test]
@@ -293,6 +315,7 @@ fn an_old_epoch_or_another_process_must_register_again() {
         applied: RaftIndex(1000),
         ready: true,
         wants_shutdown: false,
+        is_reached: true,
     };
     assert_eq!(story.liveness.heartbeat(story.start, &story.image, &beat).0, Verdict::UnknownEpoch);
     story.liveness.resigned();

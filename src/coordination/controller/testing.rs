@@ -86,7 +86,7 @@ pub(crate) fn edit(image: &mut Image, id: TopicPartition, change: impl FnOnce(&m
 pub(crate) async fn lone_controller(directory: &Path) -> Quorum {
     let me = RaftNodeId { node: BrokerId(1), directory: DirectoryId(Uuid::from_u128(1)) };
     let (dir, free_space) = (directory.join("metadata"), FreeSpace::of(directory));
-    let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
+    let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default(), listed: vec![] };
     let (quorum, _service) = Quorum::start(config).await.unwrap();
     quorum.initialize(ClusterId(Uuid::max()), [(me, "127.0.0.1:1".to_string())].into()).await.unwrap();
     let mut leadership = quorum.leadership();

@@ -355,6 +355,7 @@ fn checked_beat(node: &ClusterMember, message: &Heartbeat, connection: u64) -> R
         applied: RaftIndex(message.applied_index),
         ready: message.ready,
         wants_shutdown: message.wants_shutdown,
+        is_reached: node.quorum.is_reached(BrokerId(message.broker_id)),
     })
 }
 

@@ -179,6 +179,9 @@ impl SessionTask {
                 Effect::Fence { brokers, reason } => {
                     for (broker, epoch) in &brokers {
                         logging::warn!(%broker, %epoch, ?reason, "fencing");
+                        if self.liveness.answers(clock::now(), &self.node.quorum.image(), *broker) {
+                            logging::warn!(%broker, "the controller hears this broker, but cannot call it; check its cluster port");
+                        }
                     }
                     let controller = self.controller.clone();
                     tokio::spawn(async move {

@@ -160,6 +160,22 @@ fn a_member_that_moved_is_followed() {
 }
 
 #[test]
+fn voters_that_all_moved_or_swapped_their_addresses_find_each_other() {
+    let mut cluster = Cluster::new(3, SESSION);
+    for numbers in [[1, 2, 3], [51, 52, 53], [52, 53, 51]] {
+        cluster.list_at(numbers);
+        (1..=3).for_each(|id| cluster.start(id, 1));
+        cluster.wait_all_unfenced(3);
+        cluster.wait("all nodes have the new addresses", |cluster| {
+            let mut members = cluster.nodes.values().flat_map(|running| running.node.quorum.status().members);
+            members.all(|member| member.address == cluster.address(member.node.node.0))
+        });
+        assert_eq!(cluster.voters(1), [1, 2, 3]);
+        (1..=3).for_each(|id| cluster.kill(id));
+    }
+}
+
+#[test]
 fn a_forced_removal_waits_for_its_majority_and_ends_when_that_is_there() {
     let mut cluster = Cluster::new(3, SESSION);
     for id in 1..=3 {

@@ -305,7 +305,8 @@ impl StartedParts {
     ) -> Result<(Recoverer, Arc<Controller>, Arc<ReplicaClient>), BrokerError> {
         let me = RaftNodeId { node: self.config.node_id, directory: self.folder.directory_id() };
         let (dir, cluster_id, free_space) = (self.folder.metadata(), self.folder.cluster_id(), self.free_space.clone());
-        let quorum_config = QuorumConfig { dir, me, cluster_id, free_space, connector: self.tls.node_connector() };
+        let (connector, listed) = (self.tls.node_connector(), self.config.controllers.clone());
+        let quorum_config = QuorumConfig { dir, me, cluster_id, free_space, connector, listed };
         let acceptor = self.tls.node_acceptor(&self.config.cluster_listener.name);
         let (config, stop) = (self.config.clone(), self.control_stop.subscribe());
         let remembered = self.folder.cluster_id();

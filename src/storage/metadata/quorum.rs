@@ -25,6 +25,7 @@ use super::event_history::HistoryGone;
 use super::image::Image;
 use super::lineage::Lineage;
 use super::publisher::Publisher;
+use super::raft::addresses::Addresses;
 use super::raft::applied_times::AppliedTimes;
 use super::raft::client::Transport;
 use super::raft::contacts::{CUT_OFF_AFTER, Contacts};
@@ -75,6 +76,8 @@ pub struct QuorumConfig {
     pub free_space: Arc<FreeSpace>,
     /// Dials other nodes.
     pub connector: Connector,
+    /// The voters that the config lists, with their addresses.
+    pub listed: Vec<(BrokerId, String)>,
 }
 
 /// Gets the members with their addresses. An error is a message for the operator.
@@ -175,7 +178,8 @@ impl Quorum {
         }
         continue_snapshots_term(&mut log, &mut machine).await.map_err(|e| StartError::Raft(e.to_string()))?;
         let contacts = Arc::new(Contacts::default());
-        let transport = Transport::new(cluster.clone(), contacts.clone(), times.clone(), config.connector.clone());
+        let (addresses, connector) = (Addresses::new(config.listed), config.connector.clone());
+        let transport = Transport::new(cluster.clone(), addresses, contacts.clone(), times.clone(), connector);
         let reader = log.reader();
         let (snapshots, trimming, may_rebuild) =
             (machine.snapshots.clone(), machine.trimming.clone(), log.may_rebuild.clone());

@@ -114,6 +114,10 @@ async fn harm_links(aimed: &Aimed, end: impl Future<Output = ()>) -> bool {
             links.into_iter().for_each(|(one, other)| network::reset(one, other));
             return true;
         }
+        Kind::CutOneWay if aimed.fault.inbound => {
+            links.iter_mut().for_each(|link| *link = (link.1, link.0));
+            LinkFault::Block
+        }
         Kind::Cut | Kind::CutOneWay => LinkFault::Cut,
         _ => LinkFault::Delay(Duration::from_millis(aimed.fault.amount.unsigned_abs())),
     };

@@ -28,11 +28,13 @@ const LINGER: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkFault {
     Cut,
+    /// Cuts only the connections that the sender has dialled, as a firewall does.
+    Block,
     Delay(Duration),
 }
 
-/// The sender, the receiver, and the port to which their connection was dialled.
-type Way = (Host, Host, u16);
+/// The sender, the receiver, the port to which their connection was dialled, and whether the sender has dialled it.
+type Way = (Host, Host, u16, bool);
 
 enum Segment {
     Data(Vec<u8>),
@@ -135,7 +137,7 @@ impl HeldConnections {
     pub fn between(links: &[(Host, Host)], port: Option<u16>) -> HeldConnections {
         with(|network| {
             let is_hit = |end: &usize| {
-                let ((from, to, dialled), this) = (network.way_to(*end), &network.ends[*end]);
+                let ((from, to, dialled, _), this) = (network.way_to(*end), &network.ends[*end]);
                 links.contains(&(from, to)) && port.is_none_or(|port| port == dialled) && !this.is_closed
             };
             let ends = Vec::from_iter((1..network.ends.len()).step_by(2).filter(is_hit));
@@ -182,8 +184,8 @@ pub(super) fn power_off(host: Host) {
 }
 
 /// Returns the time for a segment between two hosts, or `None` while it cannot get through.
-pub fn travel_time(from: Host, to: Host, port: u16) -> Option<Duration> {
-    with(|network| network.is_open((from, to, port)).then(|| network.delay((from, to, port))))
+pub fn travel_time(way: Way) -> Option<Duration> {
+    with(|network| network.is_open(way).then(|| network.delay(way)))
 }
 
 pub(super) fn listen(address: SocketAddr, process: ProcessId) -> io::Result<()> {
@@ -319,23 +321,27 @@ pub(super) fn deliver(end: usize) -> Option<ProcessId> {
 
 impl Network {
     fn way_to(&self, end: usize) -> Way {
-        (self.ends[end ^ 1].host, self.ends[end].host, self.ends[end | 1].port)
+        (self.ends[end ^ 1].host, self.ends[end].host, self.ends[end | 1].port, end % 2 == 1)
     }
 
-    fn faults_on(&self, (from, to, port): Way) -> impl Iterator<Item = LinkFault> {
+    fn faults_on(&self, (from, to, port, has_dialled): Way) -> impl Iterator<Item = LinkFault> {
         let hits =
             move |it: &&(Host, Host, Option<u16>, _)| (it.0, it.1) == (from, to) && it.2.is_none_or(|it| it == port);
-        self.faults.iter().filter(hits).map(|(.., fault)| *fault)
+        self.faults
+            .iter()
+            .filter(hits)
+            .map(|(.., fault)| *fault)
+            .filter(move |it| has_dialled || *it != LinkFault::Block)
     }
 
     fn is_open(&self, way: Way) -> bool {
-        way.1.is_powered() && self.faults_on(way).all(|fault| fault != LinkFault::Cut)
+        way.1.is_powered() && self.faults_on(way).all(|fault| matches!(fault, LinkFault::Delay(_)))
     }
 
     fn delay(&self, way: Way) -> Duration {
         let extra = self.faults_on(way).filter_map(|fault| match fault {
             LinkFault::Delay(delay) => Some(delay),
-            LinkFault::Cut => None,
+            LinkFault::Cut | LinkFault::Block => None,
         });
         extra.sum::<Duration>().mul_f64(queue::between(80..120) as f64 / 100.0) + queue::around(self.latency)
     }

@@ -31,8 +31,8 @@ pub(super) async fn dial(address: SocketAddr) -> io::Result<Box<dyn seam::Socket
     let process = queue::running();
     let (from, to) = (process.host(), Host::with_address(address.ip()).ok_or(ErrorKind::HostUnreachable)?);
     loop {
-        let travel_time = |from, to| network::travel_time(from, to, address.port());
-        if let Some((there, back)) = travel_time(from, to).zip(travel_time(to, from)) {
+        let travel_time = |from, to, dials| network::travel_time((from, to, address.port(), dials));
+        if let Some((there, back)) = travel_time(from, to, true).zip(travel_time(to, from, false)) {
             queue::sleep(there).await;
             if to.is_powered() && process.is_alive() {
                 let socket = network::connect(address, (process, from), to).map(Socket);

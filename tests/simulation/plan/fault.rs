@@ -31,6 +31,9 @@ pub struct Fault {
     /// The only port whose connections a cut, a delay or a stall hits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
+    /// A one-way cut hits only the connections that the other side dials. Only written plans have this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inbound: bool,
     /// The branch for which the fault waits from `at_ms` on. [`ANY_BRANCH`] prefers those that were seldom reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
@@ -121,8 +124,8 @@ pub enum Target {
 impl Fault {
     /// Returns a fault of the first cluster that comes at its time.
     pub(super) fn new(kind: Kind, at_ms: u64, for_ms: u64, on: Vec<Target>) -> Fault {
-        let (to, amount, file, port, when, after_ms, mirror) = Default::default();
-        Fault { at_ms, for_ms, kind, on, to, amount, file, port, when, after_ms, mirror }
+        let (to, amount, file, port, inbound, when, after_ms, mirror) = Default::default();
+        Fault { at_ms, for_ms, kind, on, to, amount, file, port, inbound, when, after_ms, mirror }
     }
 
     pub(super) fn check(&self) -> anyhow::Result<()> {
@@ -141,6 +144,7 @@ impl Fault {
             self.port.is_none() || (kind.is_of_link() && kind != Kind::Reset),
             "only a cut, a delay or a stall has a `port`"
         );
+        ensure!(!self.inbound || kind == Kind::CutOneWay, "only a one-way cut is `inbound`");
         let is_open = |port: &u16| Port::ALL.iter().any(|open| *open as u16 == *port);
         ensure!(self.port.iter().all(is_open), "`port` is one of {:?}", Port::ALL.map(|port| port as u16));
         let is_known = |name: &String| name == ANY_BRANCH || branches::names().any(|known| known == name);

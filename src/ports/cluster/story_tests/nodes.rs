@@ -91,6 +91,11 @@ impl Cluster {
         self.moved.insert(id, address(&self.ports, 50 + id));
     }
 
+    /// Lists this port of the cluster's range for each voter in turn, from their next starts on.
+    pub(crate) fn list_at(&mut self, numbers: [i32; 3]) {
+        self.controllers = (1..).map(BrokerId).zip(numbers.map(|number| address(&self.ports, number))).collect();
+    }
+
     pub(crate) fn voters(&self, id: i32) -> Vec<i32> {
         let members = self.nodes[&id].node.quorum.status().members;
         members.iter().filter(|m| m.voter).map(|m| m.node.node.0).collect()
@@ -226,7 +231,7 @@ async fn start_node(
     session: Duration,
     stop: watch::Receiver<bool>,
 ) -> (ClusterMember, Channel, ClusterPort) {
-    let (quorum, raft) = start_quorum(me, &dir).await;
+    let (quorum, raft) = start_quorum(me, &dir, &config.controllers).await;
     let node = ClusterMember::new(me, quorum.clone());
     let replicas = LocalReplicas::default();
     let replica_client =
@@ -271,7 +276,11 @@ async fn start_node(
 }
 
 /// Starts the quorum. Retries for a moment, because a killed node releases its folder only shortly after its end.
-async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, highwater_metadata::raft::server::RaftService) {
+async fn start_quorum(
+    me: RaftNodeId,
+    dir: &Path,
+    listed: &[(BrokerId, String)],
+) -> (Quorum, highwater_metadata::raft::server::RaftService) {
     let start = clock::now();
     loop {
         let config = QuorumConfig {
@@ -280,6 +289,7 @@ async fn start_quorum(me: RaftNodeId, dir: &Path) -> (Quorum, highwater_metadata
             cluster_id: None,
             free_space: FreeSpace::of(dir),
             connector: Default::default(),
+            listed: listed.to_vec(),
         };
         match Quorum::start_with_silence(config, LONG_SILENCE).await {
             Ok(started) => return started,

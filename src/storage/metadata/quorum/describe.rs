@@ -136,6 +136,11 @@ impl Quorum {
         self.core.failover.signs.of(controller)
     }
 
+    /// On the leader: tells whether this node has responded to a message of Raft lately. The leader itself always has.
+    pub fn is_reached(&self, node: BrokerId) -> bool {
+        node == self.core.me.node || self.core.contacts.has_answered(node, clock::now())
+    }
+
     /// Returns how long a message to this node takes, there and back, if that is known.
     pub fn round_trip(&self, node: BrokerId) -> Option<Duration> {
         let members = self.core.raft.metrics().borrow_watched().membership_config.clone();

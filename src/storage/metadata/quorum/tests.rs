@@ -61,7 +61,14 @@ impl Node {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async move {
                 let free_space = FreeSpace::of(&dir);
-                let config = QuorumConfig { dir, me, cluster_id: None, free_space, connector: Default::default() };
+                let config = QuorumConfig {
+                    dir,
+                    me,
+                    cluster_id: None,
+                    free_space,
+                    connector: Default::default(),
+                    listed: vec![],
+                };
                 let (quorum, service) = Quorum::start_with(config, sync, silence, None).await.unwrap();
                 let listener = tokio::net::TcpListener::bind(address).await.unwrap();
                 let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);

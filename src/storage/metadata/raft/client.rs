@@ -1,5 +1,6 @@
 //! Raft calls to other members of the group, over gRPC channels that are shared by address.
 
+use super::addresses::Addresses;
 use super::applied_times::AppliedTimes;
 use super::contacts::{CUT_OFF_AFTER, Contacts, MemoryLimits};
 use super::election_state::{PreVote, PreVoteAnswer};
@@ -43,6 +44,7 @@ const BULK_BYTES: usize = 32 << 10;
 #[derive(Clone)]
 pub(crate) struct Transport {
     cluster: Arc<ClusterIdentity>,
+    pub(super) addresses: Arc<Addresses>,
     contacts: Arc<Contacts>,
     small_lane: Arc<ChannelPool>,
     /// Large messages go over a connection of their own, so that no heartbeat waits behind a megabyte.
@@ -55,28 +57,39 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(
         cluster: Arc<ClusterIdentity>,
+        addresses: Addresses,
         contacts: Arc<Contacts>,
         times: Arc<AppliedTimes>,
         connector: Connector,
     ) -> Transport {
         let [small_lane, bulk_lane] = [SMALL_LANE, BULK_LANE].map(|lane| Arc::new(ChannelPool::new(&connector, lane)));
-        Transport { cluster, contacts, small_lane, bulk_lane, round_trips: Arc::default(), times, connector }
+        let (addresses, round_trips) = (Arc::new(addresses), Arc::default());
+        Transport { cluster, addresses, contacts, small_lane, bulk_lane, round_trips, times, connector }
     }
 
     /// Returns a client of one peer.
-    pub(super) fn caller(&self, target: RaftNodeId, address: String) -> Caller {
-        Caller { target, address, transport: self.clone(), since: clock::now() }
+    pub(super) fn caller(&self, target: RaftNodeId, stored_address: String) -> Caller {
+        Caller { target, stored_address, transport: self.clone(), since: clock::now() }
     }
 
-    /// Asks a voter whether it would vote for this node.
+    /// Asks a voter whether it would vote for this node. Without an answer at `stored`, asks at its listed address.
     pub(crate) async fn pre_vote(
         &self,
         target: RaftNodeId,
-        address: String,
+        stored: String,
         asked: &PreVote,
+        timeout: Duration,
     ) -> Result<PreVoteAnswer, PreVoteError> {
-        let caller = self.caller(target, address);
-        Ok(caller.call(Method::PreVote, asked).await?)
+        let ask = async |address: String| {
+            let answer = tokio::time::timeout(timeout, self.caller(target, address).call(Method::PreVote, asked)).await;
+            Ok(answer.map_err(|_| PreVoteError::Timeout)??)
+        };
+        let answer = ask(stored.clone()).await;
+        let Some(listed) = self.addresses.other(target, &stored).filter(|_| answer.is_err()) else { return answer };
+        let answer = ask(listed.clone()).await?;
+        logging::info!(voter = %target, stored, listed, "a voter answers only at the address in `controllers`");
+        self.addresses.note_left(target, stored);
+        Ok(answer)
     }
 
     /// Round trips of messages to the other members.
@@ -85,14 +98,23 @@ impl Transport {
     }
 
     /// Measures how long a message to a member takes, and keeps the connection to it warm for an election.
-    pub(crate) async fn ping(&self, target: RaftNodeId, address: String) {
-        let Ok(channel) = self.small_lane.get(&address) else { return };
+    /// Returns whether the call got there.
+    pub(crate) async fn ping(&self, target: RaftNodeId, stored: &str) -> bool {
+        let address = self.addresses.current(target, stored);
+        let Ok(channel) = self.small_lane.get(&address) else { return false };
         let asked = clock::now();
         let call = async move { RaftClient::new(channel).ping(RaftMessage::default()).await };
         match tokio::time::timeout(PING_TIMEOUT, call).await {
-            Ok(Err(status)) if status.code() == Code::Unavailable => self.small_lane.forget(&address),
-            Ok(Ok(_)) => self.round_trips.record(target, clock::now().saturating_duration_since(asked)),
-            Ok(Err(_)) | Err(_) => {}
+            Ok(Err(status)) if status.code() == Code::Unavailable => {
+                self.small_lane.forget(&address);
+                false
+            }
+            Ok(Ok(_)) => {
+                self.round_trips.record(target, clock::now().saturating_duration_since(asked));
+                true
+            }
+            Ok(Err(_)) => true,
+            Err(_) => false,
         }
     }
 }
@@ -101,7 +123,7 @@ impl Transport {
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(super) target: RaftNodeId,
-    address: String,
+    stored_address: String,
     transport: Transport,
     since: Instant,
 }
@@ -191,7 +213,7 @@ impl Caller {
     pub(super) async fn check_release(&self) -> Result<(), CallError> {
         let can_read = self.newest_level().await?.is_none_or(|level| level >= Level::OLDEST);
         self.transport.contacts.note_fitness(self.target, can_read);
-        if can_read { Ok(()) } else { Err(CallError::TooOld(self.address.clone())) }
+        if can_read { Ok(()) } else { Err(CallError::TooOld(self.address())) }
     }
 
     /// Asks a voter of release 0.5 to campaign, if it is still in `term`. Returns whether it does so.
@@ -208,13 +230,17 @@ impl Caller {
         match self.cluster_client()?.describe(DescribeRequest::default()).await {
             Ok(answer) => Ok(Some(Level::of_range(answer.get_ref().levels))),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(CallError::Status(self.address.clone(), Box::new(status))),
+            Err(status) => Err(CallError::Status(self.address(), Box::new(status))),
         }
     }
 
+    fn address(&self) -> String {
+        self.transport.addresses.current(self.target, &self.stored_address)
+    }
+
     fn cluster_client(&self) -> Result<ClusterClient<Channel>, CallError> {
-        let channel = self.transport.small_lane.get(&self.address);
-        Ok(ClusterClient::new(channel.map_err(|e| CallError::Address(self.address.clone(), e))?))
+        let channel = self.transport.small_lane.get(&self.address());
+        Ok(ClusterClient::new(channel.map_err(|e| CallError::Address(self.address(), e))?))
     }
 
     fn cluster_id(&self) -> String {
@@ -242,7 +268,8 @@ impl Caller {
             confirmed_at_ms: self.transport.contacts.confirmed_at_ms().unwrap_or_default(),
             ..RaftMessage::default()
         };
-        let channel = lane.get(&self.address).map_err(|e| CallError::Address(self.address.clone(), e))?;
+        let address = self.address();
+        let channel = lane.get(&address).map_err(|e| CallError::Address(address.clone(), e))?;
         let mut client = RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX + FRAME_BYTES)
             .max_encoding_message_size(MESSAGE_BYTES_MAX + FRAME_BYTES);
@@ -254,9 +281,12 @@ impl Caller {
         };
         let answer = answer.map_err(|status| {
             if status.code() == Code::Unavailable {
-                lane.forget(&self.address);
+                lane.forget(&address);
             }
-            CallError::Status(self.address.clone(), Box::new(status))
+            if matches!(status.code(), Code::Unavailable | Code::FailedPrecondition) {
+                self.transport.addresses.note_missed(self.target);
+            }
+            CallError::Status(address, Box::new(status))
         })?;
         let RaftMessage { metadata_bytes_max, logs_bytes_max, .. } = *answer.get_ref();
         let limits = MemoryLimits { metadata_bytes: metadata_bytes_max as usize, logs_bytes: logs_bytes_max as usize };

@@ -52,6 +52,8 @@ pub(crate) struct Contacts {
 
 /// A leader that no majority has answered for this long can commit nothing, and says so in its messages.
 pub const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
+/// A member that has not answered for this long takes no metadata.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 
 impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
@@ -110,6 +112,12 @@ impl Contacts {
             heard: contact.map(|c| since(c.heard_at)),
             caught_up: contact.and_then(|c| c.caught_up_at).map(since),
         }
+    }
+
+    /// Tells whether a member with this id has answered lately.
+    pub(crate) fn has_answered(&self, node: BrokerId, now: Instant) -> bool {
+        let is_recent = |contact: &Contact| now.saturating_duration_since(contact.heard_at) < ANSWER_AGE_MAX;
+        self.peers.lock().iter().any(|(peer, contact)| peer.node == node && is_recent(contact))
     }
 
     /// Sets the voters, as `me` knows them.

@@ -271,6 +271,12 @@ impl ElectionState {
         self.asking = true;
     }
 
+    /// Notes that no majority has answered a campaign. Then there is no election that the next one could overtake, so
+    /// the waits do not grow, and a voter that returns is asked soon.
+    pub(crate) fn note_no_majority(&mut self) {
+        self.campaigns = 0;
+    }
+
     /// Notes that a majority let this voter campaign, and that it now stands for election.
     pub(crate) fn election_began(&mut self, now: Instant) {
         self.election = Some(now);

@@ -191,6 +191,17 @@ fn waits_grow_with_each_failed_election() {
     assert_eq!(story.due(2_001), Some(2_000 + (300 + 40) * 8), "a slow disk needs that long for its votes");
 }
 
+#[test]
+fn waits_do_not_grow_while_most_voters_are_down() {
+    let mut story = Story::of(3, 3, None);
+    for ms in [1_000, 2_000, 3_000, 4_000] {
+        story.state.campaign_began(&story.view, story.at(ms));
+        story.state.note_no_majority();
+        story.state.campaign_ended(story.at(ms));
+        assert_eq!(story.due(ms + 1), Some(ms + 120));
+    }
+}
+
 /// A candidate whose own vote is still being flushed must neither try again nor help another candidate.
 #[test]
 fn an_election_on_a_slow_disk_is_not_overtaken_by_the_next() {

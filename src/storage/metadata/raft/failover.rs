@@ -4,11 +4,14 @@
 //! Each voter keeps one idle TCP connection to the leader. However the leader's process dies, the connection closes
 //! within a millisecond. If a dial is then refused, that is proof enough to campaign.
 //!
+//! A firewall may let the leader's calls out and no call in. No broker then has a session. So a voter does not count the
+//! messages of a leader that its own calls keep missing.
+//!
 //! A voter has a lease on its leader, and refuses every candidate while the lease lasts. It gives the lease up for a
 //! candidate that it promised its vote. A voter of release 0.5 does that by campaigning itself, and openraft orders the
 //! votes of one term by node id. So if a voter with a higher id promised its vote, the candidate raises its term once more.
 
-use super::client::{PreVoteError, Transport};
+use super::client::Transport;
 use super::election_state::*;
 use super::leader_signs::{LeaderSign, LeaderSigns};
 use super::log_store::{LogReader, LogStoreError};
@@ -35,6 +38,8 @@ const ROUND_TRIP_UNKNOWN: Duration = Duration::from_millis(150);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often voters measure the round trips to each other.
 const MEASURE_EVERY: Duration = Duration::from_millis(500);
+/// A leader that so many measurements in a row have missed, while its messages came, counts as silent.
+const MISSES_MAX: u32 = 5;
 /// The pause before the idle connection to the leader is made again.
 const RECONNECT: Duration = Duration::from_millis(50);
 
@@ -53,6 +58,8 @@ pub(crate) struct Failover {
     changed: Arc<Notify>,
     /// When the Raft core last took a message of a leader that can commit.
     followed: Arc<Mutex<Option<Instant>>>,
+    /// A leader's vote, and how many measurements in a row have missed that leader.
+    misses: Arc<Mutex<(Option<Vote>, u32)>>,
     /// Whether a majority has let this node campaign since its start.
     has_stood: Arc<AtomicBool>,
     /// When the Raft core got the append that it has not finished yet.
@@ -70,9 +77,20 @@ impl Failover {
         silence: Duration,
     ) -> Failover {
         let election_state = Arc::new(Mutex::new(ElectionState::new(me, silence, clock::now())));
-        let (changed, followed, has_stood, appending_since, signs) = Default::default();
-        let failover =
-            Failover { raft, me, transport, log, election_state, changed, followed, has_stood, appending_since, signs };
+        let (changed, followed, misses, has_stood, appending_since, signs) = Default::default();
+        let failover = Failover {
+            raft,
+            me,
+            transport,
+            log,
+            election_state,
+            changed,
+            followed,
+            misses,
+            has_stood,
+            appending_since,
+            signs,
+        };
         tokio::spawn(failover.clone().watch_leader());
         tokio::spawn(failover.clone().campaign_when_due());
         tokio::spawn(failover.clone().measure_round_trips());
@@ -82,7 +100,7 @@ impl Failover {
     /// Notes a message that a leader sent under this vote.
     pub(crate) fn heard_leader(&self, vote: &Vote) {
         let current = self.raft.metrics().borrow_watched().vote;
-        if *vote >= current {
+        if *vote >= current && *self.misses.lock() != (Some(*vote), MISSES_MAX) {
             let now = clock::now();
             let mut election_state = self.election_state.lock();
             election_state.heard_leader(now);
@@ -171,6 +189,10 @@ impl Failover {
     }
 
     fn address(&self, node: RaftNodeId) -> Option<String> {
+        Some(self.transport.addresses.current(node, &self.stored_address(node)?))
+    }
+
+    fn stored_address(&self, node: RaftNodeId) -> Option<String> {
         let members = self.raft.metrics().borrow_watched().membership_config.clone();
         members.membership().get_node(&node).map(|n| n.address.clone())
     }
@@ -241,19 +263,22 @@ impl Failover {
         let mut answers: FuturesUnordered<_> = view
             .others(self.me)
             .into_iter()
-            .filter_map(|voter| self.address(voter).map(|address| (voter, address)))
+            .filter_map(|voter| self.stored_address(voter).map(|address| (voter, address)))
             .map(|(voter, address)| async move {
-                let answer = self.transport.pre_vote(voter, address, &asked);
                 // Time for the way there, the voter's dial of the leader, and the way back.
                 let far = self.round_trip(voter).unwrap_or(ROUND_TRIP_UNKNOWN).max(view.round_trip);
-                let timeout = PRE_VOTE_TIMEOUT + far * 4;
-                (voter, tokio::time::timeout(timeout, answer).await.unwrap_or(Err(PreVoteError::Timeout)))
+                (voter, self.transport.pre_vote(voter, address, &asked, PRE_VOTE_TIMEOUT + far * 4).await)
             })
             .collect();
-        let mut granted = BTreeSet::from([self.me]);
+        let (mut granted, mut answered) = (BTreeSet::from([self.me]), BTreeSet::from([self.me]));
         while !view.is_quorum(&granted) {
-            match answers.next().await {
+            let answer = answers.next().await;
+            answered.extend(answer.iter().filter(|(_, answer)| answer.is_ok()).map(|(voter, _)| *voter));
+            match answer {
                 None => {
+                    if !view.is_quorum(&answered) {
+                        self.election_state.lock().note_no_majority();
+                    }
                     logging::debug!(?granted, "no majority misses the leader");
                     return Ok(());
                 }
@@ -295,7 +320,7 @@ impl Failover {
         }
         let mut has_asked = false;
         for voter in granted.iter().copied().filter(|voter| *voter != self.me) {
-            let Some(address) = self.address(voter) else { continue };
+            let Some(address) = self.stored_address(voter) else { continue };
             let caller = self.transport.caller(voter, address);
             let timeout = CONNECT_TIMEOUT + self.round_trip(voter).unwrap_or(ROUND_TRIP_UNKNOWN) * 2;
             let asked = tokio::time::timeout(timeout, caller.ask_old_voter_to_campaign(led.term)).await;
@@ -359,10 +384,26 @@ impl Failover {
             let voters: BTreeSet<RaftNodeId> = members.voter_ids().collect();
             if voters.contains(&self.me) {
                 let others = members.nodes().filter(|(node, _)| voters.contains(node) && **node != self.me);
-                let measured = others.map(|(node, at)| self.transport.ping(*node, at.address.clone()));
+                let measured = others.map(async |(node, at)| {
+                    self.note_ping(*node, self.transport.ping(*node, &at.address).await);
+                });
                 futures::future::join_all(measured).await;
             }
             tokio::time::sleep(MEASURE_EVERY).await;
+        }
+    }
+
+    fn note_ping(&self, voter: RaftNodeId, has_arrived: bool) {
+        let vote = self.raft.metrics().borrow_watched().vote;
+        if vote.leader_id.node_id != voter {
+            return;
+        }
+        let is_miss = !has_arrived && self.followed_age().is_some_and(|age| age < MEASURE_EVERY);
+        let mut misses = self.misses.lock();
+        let before = if misses.0 == Some(vote) { misses.1 } else { 0 };
+        *misses = (Some(vote), if is_miss { MISSES_MAX.min(before + 1) } else { 0 });
+        if before < MISSES_MAX && misses.1 == MISSES_MAX {
+            logging::warn!(leader = %voter, "this node hears the controller, but cannot call it; check its cluster port");
         }
     }
 

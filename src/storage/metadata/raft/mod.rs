@@ -20,6 +20,7 @@
 //!
 //! `reserve` keeps disk space for the log and the snapshot, so that a full disk does not end the node.
 
+pub(crate) mod addresses;
 mod appends;
 pub(crate) mod applied_times;
 pub mod change;

@@ -265,8 +265,14 @@ async fn a_failed_flush_is_fatal_and_is_not_tried_again() {
     for _ in 0..2 {
         let dir = cluster.folders[0].path().join("metadata");
         let free_space = FreeSpace::of(&dir);
-        let config =
-            QuorumConfig { dir, me: RaftNodeId::from(1), cluster_id: None, free_space, connector: Default::default() };
+        let config = QuorumConfig {
+            dir,
+            me: RaftNodeId::from(1),
+            cluster_id: None,
+            free_space,
+            connector: Default::default(),
+            listed: vec![],
+        };
         let refused = Quorum::start(config).await.map(drop).unwrap_err();
         assert!(matches!(&refused, StartError::Lossy { node: BrokerId(1), .. }), "{refused}");
         let told = refused.to_string();
