@@ -15,6 +15,9 @@ pub(crate) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("short", of_number(amounts::short_count));
     environment.add_filter("duration", of_number(amounts::duration));
     environment.add_filter("exact", |value: Option<i64>| value.map_or(NONE.to_string(), exact));
+    environment.add_filter("counted", |count: Option<i64>, noun: &str| {
+        format!("{} {noun}{}", count.map_or(NONE.to_string(), exact), if count == Some(1) { "" } else { "s" })
+    });
     environment.add_filter("utc", |at_ms: Option<i64>| at_ms.and_then(utc).unwrap_or_else(|| NONE.to_string()));
     environment.add_filter("ago", |at_ms: Option<i64>| at_ms.map_or(NONE.to_string(), ago));
     // These keep their line feeds, which the environment's formatter would escape.
