@@ -117,7 +117,8 @@ impl Contacts {
     /// Tells whether a member with this id has answered lately.
     pub(crate) fn has_answered(&self, node: BrokerId, now: Instant) -> bool {
         let is_recent = |contact: &Contact| now.saturating_duration_since(contact.heard_at) < ANSWER_AGE_MAX;
-        self.peers.lock().iter().any(|(peer, contact)| peer.node == node && is_recent(contact))
+        let (peers, first) = (self.peers.lock(), RaftNodeId { node, ..RaftNodeId::default() });
+        peers.range(first..).take_while(|(peer, _)| peer.node == node).any(|(_, contact)| is_recent(contact))
     }
 
     /// Sets the voters, as `me` knows them.
