@@ -162,8 +162,25 @@ impl SlowBrokers {
             let begins_verdict = report.pauses == Pauses::Constant && stands_out;
             signs.push((broker, Signs { cause: SlowCause::Pauses, begins_verdict, witnesses: usize::MAX }));
         }
+        signs.extend(self.signs_of_unreached());
         signs.retain(|(broker, _)| self.report_of(*broker).is_none_or(|report| !report.is_exempt));
         signs
+    }
+
+    /// Blames a broker that two others cannot call, or the only other one. Witnesses that are blamed in the same way do
+    /// not count, because they would lead no better.
+    fn signs_of_unreached(&self) -> Vec<(BrokerId, Signs)> {
+        let witnesses_min = self.reports.len().saturating_sub(1).clamp(1, 2);
+        let mut witnesses = BTreeMap::<BrokerId, Vec<BrokerId>>::new();
+        for (witness, (_, report)) in self.reports.iter().filter(|(_, (_, report))| report.pauses == Pauses::Rare) {
+            report.unreached.iter().for_each(|broker| witnesses.entry(*broker).or_default().push(*witness));
+        }
+        let is_sound = |witness: &&BrokerId| witnesses.get(*witness).is_none_or(|own| own.len() < witnesses_min);
+        let of_broker = |(broker, all): (&BrokerId, &Vec<BrokerId>)| {
+            let witnesses = all.iter().filter(is_sound).count();
+            (*broker, Signs { cause: SlowCause::Unreached, begins_verdict: true, witnesses })
+        };
+        witnesses.iter().map(of_broker).filter(|(_, signs)| signs.witnesses >= witnesses_min).collect()
     }
 }
 

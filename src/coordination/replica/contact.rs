@@ -40,6 +40,8 @@ pub(super) struct Contacts {
     lost: Mutex<BTreeMap<BrokerId, Instant>>,
     /// The last sign of life of each leader: a response, or the closing of its connection.
     heard: Mutex<BTreeMap<BrokerId, Instant>>,
+    /// The leaders to which a fetch has failed since the last look.
+    missed: Mutex<BTreeSet<BrokerId>>,
     seen: Mutex<Seen>,
 }
 
@@ -68,6 +70,14 @@ impl Contacts {
 
     pub(crate) fn last_heard(&self, leader: BrokerId) -> Option<Instant> {
         self.heard.lock().get(&leader).copied()
+    }
+
+    pub(crate) fn missed(&self, leader: BrokerId) {
+        self.missed.lock().insert(leader);
+    }
+
+    pub(crate) fn take_missed(&self) -> BTreeSet<BrokerId> {
+        std::mem::take(&mut self.missed.lock())
     }
 
     pub(crate) fn regained(&self, leader: BrokerId) {

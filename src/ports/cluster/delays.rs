@@ -30,6 +30,7 @@ pub(crate) fn encode_report(report: &DelayReport) -> proto::DelayReport {
         keeps_leading: report.keeps_leading,
         pauses: PAUSES.iter().find(|(own, _)| *own == report.pauses).map_or(0, |(_, sent)| *sent as i32),
         followers: followers.collect(),
+        unreached_broker_ids: report.unreached.iter().map(|broker| broker.0).collect(),
     }
 }
 
@@ -47,18 +48,25 @@ pub(crate) fn decode_report(message: &proto::DelayReport) -> DelayReport {
         keeps_leading: message.keeps_leading,
         pauses: PAUSES.iter().find(|(_, sent)| *sent == message.pauses()).map_or(Pauses::Rare, |(own, _)| *own),
         followers: followers.collect(),
+        unreached: message.unreached_broker_ids.iter().copied().map(BrokerId).collect(),
     }
 }
 
 pub(crate) fn encode_verdicts(verdicts: &[SlowBroker]) -> Vec<proto::SlowBroker> {
     let encode = |slow: &SlowBroker| {
         let (delay_micros, peers_delay_micros) = match slow.cause {
-            SlowCause::Pauses | SlowCause::Disk => (None, 0),
+            SlowCause::Pauses | SlowCause::Disk | SlowCause::Unreached => (None, 0),
             SlowCause::LateAcks { delay, peers_delay } => (Some(micros(delay)), micros(peers_delay)),
         };
-        let (broker_id, broker_epoch) = (slow.broker.0, slow.epoch.0);
-        let (relapses, has_slow_disk) = (slow.relapses, slow.cause == SlowCause::Disk);
-        proto::SlowBroker { broker_id, broker_epoch, relapses, delay_micros, peers_delay_micros, has_slow_disk }
+        proto::SlowBroker {
+            broker_id: slow.broker.0,
+            broker_epoch: slow.epoch.0,
+            relapses: slow.relapses,
+            delay_micros,
+            peers_delay_micros,
+            has_slow_disk: slow.cause == SlowCause::Disk,
+            is_unreached: slow.cause == SlowCause::Unreached,
+        }
     };
     verdicts.iter().map(encode).collect()
 }
@@ -72,6 +80,7 @@ pub(crate) fn decode_verdicts(messages: &[proto::SlowBroker]) -> Vec<SlowBroker>
                 SlowCause::LateAcks { delay: duration(delay), peers_delay: duration(slow.peers_delay_micros) }
             }
             None if slow.has_slow_disk => SlowCause::Disk,
+            None if slow.is_unreached => SlowCause::Unreached,
             None => SlowCause::Pauses,
         },
         relapses: slow.relapses,
@@ -103,11 +112,13 @@ mod tests {
             bytes_per_second: 7,
         }));
         for (pauses, flag) in [(Pauses::Rare, true), (Pauses::Frequent, false), (Pauses::Constant, true)] {
-            let report = DelayReport { is_exempt: flag, keeps_leading: !flag, pauses, followers: followers.clone() };
+            let (followers, unreached) = (followers.clone(), vec![broker]);
+            let report = DelayReport { is_exempt: flag, keeps_leading: !flag, pauses, followers, unreached };
             assert_eq!(decode_report(&encode_report(&report)), report);
         }
-        let verdicts = [SlowCause::Pauses, SlowCause::Disk, SlowCause::LateAcks { delay, peers_delay }]
-            .map(|cause| SlowBroker { broker, epoch: BrokerEpoch(9), cause, relapses: 2 });
+        let verdicts =
+            [SlowCause::Pauses, SlowCause::Disk, SlowCause::Unreached, SlowCause::LateAcks { delay, peers_delay }]
+                .map(|cause| SlowBroker { broker, epoch: BrokerEpoch(9), cause, relapses: 2 });
         assert_eq!(decode_verdicts(&encode_verdicts(&verdicts)), verdicts);
     }
 }

@@ -3,7 +3,7 @@
 use highwater_ids::{BrokerEpoch, BrokerId};
 use std::time::Duration;
 
-/// A broker's observations of itself, and of the followers of its partitions.
+/// A broker's observations of itself, of its followers, and of its leaders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelayReport {
     /// The broker's config forbids taking it out of the ISRs.
@@ -12,6 +12,8 @@ pub struct DelayReport {
     pub keeps_leading: bool,
     pub pauses: Pauses,
     pub followers: Vec<FollowerDelay>,
+    /// The live brokers whose replica ports have not responded to this broker for some seconds.
+    pub unreached: Vec<BrokerId>,
 }
 
 /// How much the process has stood still in the last seconds.
@@ -72,6 +74,8 @@ pub enum SlowCause {
     },
     /// Its canary finds a slow disk, and no leader can time it.
     Disk,
+    /// Its followers cannot fetch from it.
+    Unreached,
 }
 
 impl SlowCause {
@@ -80,6 +84,7 @@ impl SlowCause {
         match self {
             SlowCause::Pauses => "keeps pausing".to_string(),
             SlowCause::Disk => "has a disk that is far slower than those of other brokers".to_string(),
+            SlowCause::Unreached => "does not respond on its replica port".to_string(),
             SlowCause::LateAcks { delay, peers_delay } => format!(
                 "takes {} ms to copy a record, and other followers take {} ms",
                 delay.as_millis(),
@@ -93,6 +98,7 @@ impl SlowCause {
         match self {
             SlowCause::Pauses => "Look for a limit on its CPU, for swapping, and for other load on its machine.",
             SlowCause::Disk => "Look for another program that uses the disk, or for a limit of the volume.",
+            SlowCause::Unreached => "Look for a firewall, a wrong advertised address, or a hanging disk.",
             SlowCause::LateAcks { .. } => "Check its disks, its network and its CPU.",
         }
     }

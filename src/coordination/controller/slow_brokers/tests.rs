@@ -27,6 +27,11 @@ impl Scene {
         self.reports(broker, DelayReport { pauses, ..DelayReport::default() })
     }
 
+    fn misses(&mut self, broker: i32, leaders: &[i32]) -> &mut Scene {
+        let unreached = leaders.iter().copied().map(BrokerId).collect();
+        self.reports(broker, DelayReport { unreached, ..DelayReport::default() })
+    }
+
     fn sees(&mut self, leader: i32, followers: &[(i32, Lateness)]) -> &mut Scene {
         self.reports(leader, seeing(followers, 0))
     }
@@ -68,6 +73,17 @@ fn each_relapse_doubles_the_time_for_which_a_broker_must_be_well() {
     scene.after(1_800);
     assert_eq!(scene.sees(1, &[(3, Late)]).after(1), [3]);
     assert_eq!(scene.sees(1, &[]).after(10), NOBODY, "the relapses are forgotten");
+}
+
+#[test]
+fn a_broker_is_blamed_if_two_sound_brokers_cannot_call_it() {
+    assert_eq!(Scene::of(3).misses(1, &[3]).misses(2, &[3]).after(1), [3]);
+    assert_eq!(Scene::of(3).misses(1, &[3]).misses(2, &[3]).misses(3, &[1, 2]).after(1), [3]);
+    assert_eq!(Scene::of(3).misses(1, &[2, 3]).after(60), NOBODY);
+    assert_eq!(Scene::of(3).misses(1, &[2, 3]).misses(2, &[1, 3]).misses(3, &[1, 2]).after(60), NOBODY);
+    let mut two_left = Scene::of(3);
+    two_left.image.brokers.get_mut(&BrokerId(2)).unwrap().fenced = true;
+    assert_eq!(two_left.misses(1, &[3]).after(1), [3]);
 }
 
 #[test]

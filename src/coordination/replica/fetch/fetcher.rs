@@ -144,6 +144,7 @@ impl Fetcher {
                         backoff.reset();
                     }
                     logging::debug!(leader = %self.leader, reason, "the connection to the leader ended");
+                    self.node.contacts.missed(self.leader);
                     tokio::time::sleep(backoff.next_pause()).await;
                 }
             }

@@ -1,6 +1,7 @@
 //! Moves timings and verdicts between the partitions and the session with the controller, and measures distances.
 
 use super::judge::{DISTANT_MIN, DelayJudge, WINDOW};
+use super::unreached::UnreachedBrokers;
 use crate::registry::PartitionRegistry;
 use highwater_client::connection::Connection;
 use highwater_config::storage::{LEADER_HANDOVER_ENABLE, SLOW_FOLLOWER_DELAY_MIN, SLOW_FOLLOWER_ENABLE};
@@ -26,9 +27,10 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The outcome of some pings: the round trip, and the connection for the next ones.
 type Pinged = Option<(Duration, Connection)>;
 
-/// Driven by the ticks of the partitions. Bound: one connection for each late follower.
+/// Driven by the ticks of the partitions. Bound: one connection for each late follower, and for each suspected leader.
 pub(crate) struct FollowerWatch {
     judge: DelayJudge,
+    unreached: UnreachedBrokers,
     window_start: Instant,
     pings: JoinSet<(BrokerId, Instant, Pinged)>,
     pinging: BTreeSet<BrokerId>,
@@ -40,8 +42,8 @@ pub(crate) struct FollowerWatch {
 
 impl FollowerWatch {
     pub(crate) fn new(now: Instant) -> FollowerWatch {
-        let (judge, pings, pinging, connections) = Default::default();
-        FollowerWatch { judge, window_start: now, pings, pinging, connections, is_enabled: false, is_slow: false }
+        let (judge, unreached, pings, pinging, connections, is_enabled, is_slow) = Default::default();
+        FollowerWatch { judge, unreached, window_start: now, pings, pinging, connections, is_enabled, is_slow }
     }
 
     /// Shows the controller's verdicts to the partitions. Returns the brokers that were not slow before.
@@ -88,7 +90,8 @@ impl FollowerWatch {
             self.judge = DelayJudge::default();
         }
         self.collect_pings(now);
-        for broker in self.judge.take_due_pings(delay_min, now) {
+        self.unreached.suspect(node.contacts.take_missed(), &image, now);
+        for broker in self.judge.take_due_pings(delay_min, now).into_iter().chain(self.unreached.suspects()) {
             let Some(known) = image.brokers.get(&broker).filter(|_| self.pinging.insert(broker)) else { continue };
             let endpoint = &known.registration.replica_endpoint;
             let (address, connector) = (host_and_port(&endpoint.host, endpoint.port), node.config.connector.clone());
@@ -98,8 +101,8 @@ impl FollowerWatch {
         let (keeps_leading, followers) =
             (!registry.config.kafka.get(LEADER_HANDOVER_ENABLE), self.judge.report(delay_min));
         registry.canary.update(|report| {
-            let pauses = report.delays.pauses;
-            report.delays = DelayReport { is_exempt: !self.is_enabled, keeps_leading, pauses, followers };
+            let (pauses, unreached) = (report.delays.pauses, self.unreached.report());
+            report.delays = DelayReport { is_exempt: !self.is_enabled, keeps_leading, pauses, followers, unreached };
             report.delay_min = Some(delay_min);
         });
     }
@@ -107,6 +110,7 @@ impl FollowerWatch {
     fn collect_pings(&mut self, now: Instant) {
         while let Some(Ok((broker, began, pinged))) = self.pings.try_join_next() {
             self.pinging.remove(&broker);
+            self.unreached.note_ping(broker, began, pinged.is_some(), now);
             if let Some((round_trip, connection)) = pinged {
                 self.judge.note_distance(broker, began, round_trip);
                 self.connections.insert(broker, (now, connection));
