@@ -99,6 +99,7 @@ pub(crate) struct Fetcher {
     /// The size of the last response, until its records are flushed.
     response_bytes: usize,
     interrupted_at: Option<Instant>,
+    warned_at: Option<Instant>,
     /// The most bytes of one answer. Halved when an answer does not come in time, and raised when a large one comes
     /// soon.
     answer_bytes_max: usize,
@@ -121,6 +122,7 @@ impl Fetcher {
             cuts: Cuts::default(),
             response_bytes: 0,
             interrupted_at: None,
+            warned_at: None,
         }
     }
 
@@ -524,7 +526,9 @@ impl Fetcher {
                 self.leave(id, session);
             }
             Err(error) => {
-                if followed.refusals.is_power_of_two() || followed.refusals == 0 {
+                // A full disk fails all partitions at once.
+                if self.warned_at.is_none_or(|at| clock::now() >= at + RETRY_LOCAL_MAX) {
+                    self.warned_at = Some(clock::now());
                     logging::warn!(
                         partition = ?partition, leader = %self.leader, %error,
                         "the leader's answer could not be applied; fetching again"

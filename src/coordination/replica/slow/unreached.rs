@@ -1,7 +1,7 @@
 //! Finds the live brokers whose replica ports this broker cannot call, as behind a firewall.
 //!
 //! A failed fetch makes its leader a suspect. A suspect is pinged until it responds, also after it has lost its
-//! leaderships. Otherwise it would get them back, and stop its producers again.
+//! leaderships, or has restarted. Otherwise it would get them back, and stop its producers again.
 
 use highwater_ids::{BrokerEpoch, BrokerId};
 use highwater_metadata::image::Image;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// last follower from the ISR, which is after ten seconds by default.
 const FAILING_MIN: Duration = Duration::from_secs(2);
 
-/// Bound: the live brokers.
+/// Bound: the registered brokers.
 #[derive(Default)]
 pub(super) struct UnreachedBrokers {
     suspects: BTreeMap<BrokerId, Suspect>,
@@ -22,16 +22,26 @@ struct Suspect {
     epoch: BrokerEpoch,
     since: Instant,
     is_reported: bool,
+    /// Whether the controller has named it. Only then does the suspicion outlast its process.
+    is_named: bool,
 }
 
 impl UnreachedBrokers {
     /// Adds the leaders of failed fetches, and forgets the brokers that were fenced or have restarted.
     pub(super) fn suspect(&mut self, leaders: impl IntoIterator<Item = BrokerId>, image: &Image, now: Instant) {
         let live_epoch = |broker: &BrokerId| image.brokers.get(broker).filter(|it| !it.fenced).map(|it| it.epoch);
-        self.suspects.retain(|broker, suspect| live_epoch(broker) == Some(suspect.epoch));
+        self.suspects.retain(|broker, suspect| {
+            live_epoch(broker) == Some(suspect.epoch) || (suspect.is_named && image.brokers.contains_key(broker))
+        });
         for (leader, epoch) in leaders.into_iter().filter_map(|leader| Some((leader, live_epoch(&leader)?))) {
-            self.suspects.entry(leader).or_insert(Suspect { epoch, since: now, is_reported: false });
+            self.suspects.entry(leader).or_insert(Suspect { epoch, since: now, is_reported: false, is_named: false });
         }
+    }
+
+    /// Takes up a verdict of the controller. A broker that has just started knows of no failed fetch.
+    pub(super) fn note_verdict(&mut self, broker: BrokerId, epoch: BrokerEpoch, now: Instant) {
+        let new = Suspect { epoch, since: now, is_reported: false, is_named: true };
+        self.suspects.entry(broker).or_insert(new).is_named = true;
     }
 
     pub(super) fn suspects(&self) -> impl Iterator<Item = BrokerId> {
@@ -75,5 +85,10 @@ mod tests {
         image.brokers.get_mut(&two).unwrap().fenced = true;
         unreached.suspect([two], &image, at(71));
         assert_eq!(unreached.suspects().count(), 0);
+
+        unreached.note_verdict(two, BrokerEpoch(1), at(80));
+        unreached.note_ping(two, at(80), false, at(83));
+        unreached.suspect([], &image, at(84));
+        assert_eq!(unreached.report(), [two], "a verdict outlasts the process");
     }
 }

@@ -7,7 +7,7 @@ use highwater_client::connection::Connection;
 use highwater_config::storage::{LEADER_HANDOVER_ENABLE, SLOW_FOLLOWER_DELAY_MIN, SLOW_FOLLOWER_ENABLE};
 use highwater_ids::BrokerId;
 use highwater_metadata::image::config_layers::ConfigLayers;
-use highwater_metadata::slow_broker::DelayReport;
+use highwater_metadata::slow_broker::{DelayReport, SlowCause};
 use highwater_platform::address::host_and_port;
 use highwater_platform::clock;
 use highwater_platform::tls::connector::Connector;
@@ -90,6 +90,10 @@ impl FollowerWatch {
             self.judge = DelayJudge::default();
         }
         self.collect_pings(now);
+        let verdicts = registry.canary.slow_brokers();
+        for slow in verdicts.iter().filter(|slow| slow.cause == SlowCause::Unreached && slow.broker != node.broker) {
+            self.unreached.note_verdict(slow.broker, slow.epoch, now);
+        }
         self.unreached.suspect(node.contacts.take_missed(), &image, now);
         for broker in self.judge.take_due_pings(delay_min, now).into_iter().chain(self.unreached.suspects()) {
             let Some(known) = image.brokers.get(&broker).filter(|_| self.pinging.insert(broker)) else { continue };
