@@ -113,7 +113,8 @@ impl Controller {
                 self.commit_results(&image, configs::plan(&image, &self.config.kafka, changes, validate_only)).await
             }
             Intent::AlterIsr { broker, epoch, proposals } => {
-                let plan = isr_change::plan(&image, broker, epoch, proposals);
+                let is_reached = self.quorum.is_reached(broker, isr_change::SOLE_RESPONSE_AGE_MAX);
+                let plan = isr_change::plan(&image, broker, epoch, is_reached, proposals);
                 let (index, results) =
                     self.commit(&image, plan, |placeholder, epoch| epoch.unwrap_or(placeholder)).await?;
                 Ok((index, IntentAnswer::Isr(results)))

@@ -6,6 +6,11 @@ use highwater_ids::{BrokerEpoch, BrokerId, PartitionEpoch};
 use highwater_metadata::command::{Command, DamageReport, IsrProposal, MetadataError};
 use highwater_metadata::image::Image;
 use highwater_metadata::intent::IntentError;
+use std::time::Duration;
+
+/// A leader may become its partition's only in-sync replica only if it has responded to the controller within this time.
+/// Otherwise a firewall may hide it from its followers too. It is then fenced soon, and one of them must take over.
+pub(crate) const SOLE_RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Packs the proposals of many partitions into commands. A broker with a stale epoch is refused without a commit: the
 /// controller's image always includes the registration that replaced that epoch.
@@ -13,6 +18,7 @@ pub(crate) fn plan(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,
+    is_reached: bool,
     proposals: Vec<IsrProposal>,
 ) -> Plan<PartitionEpoch> {
     let refusal = match image.brokers.get(&broker) {
@@ -27,6 +33,9 @@ pub(crate) fn plan(
         .into_iter()
         .map(|proposal| match &refusal {
             Some(error) => Item::Decided(Err(error.clone().into())),
+            None if proposal.isr.len() == 1 && !is_reached => {
+                Item::Decided(Err(MetadataError::IneligibleLeader(broker).into()))
+            }
             None => match packer.add(proposal, 1) {
                 Ok((command, position)) => Item::Proposed { command, position, outcome: PartitionEpoch(0) },
                 Err(_) => Item::Decided(Err(IntentError::InvalidRequest("the proposed ISR is too large".to_string()))),
@@ -64,9 +73,12 @@ mod tests {
             partition_epoch: PartitionEpoch(1),
             isr: vec![(BrokerId(1), BrokerEpoch(11))],
         };
+        let with_follower = IsrProposal { isr: [1, 2].map(|id| (BrokerId(id), BrokerEpoch(11))).into(), ..proposal };
+        let unreached = plan(&image, BrokerId(1), BrokerEpoch(11), false, vec![proposal.clone(), with_follower]);
+        assert!(matches!(unreached.items[..], [Item::Decided(Err(_)), Item::Proposed { .. }]));
         let all = vec![proposal; 2_500];
-        assert_eq!(plan(&image, BrokerId(1), BrokerEpoch(11), all.clone()).commands.len(), 3);
-        assert!(plan(&image, BrokerId(1), BrokerEpoch(10), all.clone()).commands.is_empty());
-        assert!(plan(&image, BrokerId(2), BrokerEpoch(11), all).commands.is_empty());
+        assert_eq!(plan(&image, BrokerId(1), BrokerEpoch(11), true, all.clone()).commands.len(), 3);
+        assert!(plan(&image, BrokerId(1), BrokerEpoch(10), true, all.clone()).commands.is_empty());
+        assert!(plan(&image, BrokerId(2), BrokerEpoch(11), true, all).commands.is_empty());
     }
 }

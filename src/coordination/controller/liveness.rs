@@ -6,7 +6,8 @@
 //! connection lost ────→ dial the same address once ─→ refused / unreachable / silent → fence now
 //!                                                  └→ connected → proves nothing: the session decides
 //! tick ───────────────→ sessions older than the timeout → fence (all in one command)
-//!                    └→ brokers that are heard but not reached → fence, if most others are reached
+//!                    ├→ brokers that are heard but not reached → fence, if most others are reached
+//!                    └→ most brokers are out of contact → first offer the role to a voter that reaches them
 //! became controller ──→ clocks start anew; dial every unfenced broker at once
 //! ```
 //!
@@ -27,9 +28,16 @@ use std::time::{Duration, Instant};
 
 /// How often [`Liveness::tick`] is called.
 pub const TICK_EVERY: Duration = Duration::from_millis(50);
+/// A broker that has responded to no message of Raft for this long is not reached.
+pub const RESPONSE_AGE_MAX: Duration = Duration::from_secs(5);
 /// A broker is fenced after it has sent heartbeats for this long without being reached. It hears of no new leaders, and a
 /// firewall before it may also stop its clients and followers.
 const UNREACHED_MAX: Duration = Duration::from_secs(5);
+/// The time that brokers get for their first heartbeat before they count as out of contact, and between two offers.
+const OFFER_EVERY: Duration = Duration::from_secs(10);
+/// The session timeout while most brokers respond to this node but send no heartbeats. They probably cannot call it, and
+/// another voter needs this long to take over.
+const ONE_WAY_SESSION: Duration = Duration::from_secs(13);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
@@ -51,6 +59,11 @@ impl Timing {
             away: Duration::from_millis(300),
             propose_again: Duration::from_millis(500),
         }
+    }
+
+    /// Returns the silence after which a broker's session will probably expire too, if another one's has just expired.
+    fn quiet(&self) -> Duration {
+        self.session / 4
     }
 }
 
@@ -84,12 +97,15 @@ pub enum Effect {
     Dial { broker: BrokerId, epoch: BrokerEpoch, target: probe::Target },
     Fence { brokers: Vec<(BrokerId, BrokerEpoch)>, reason: FenceReason },
     Unfence { broker: BrokerId, epoch: BrokerEpoch },
+    // No tick fences a broker from now until `Liveness::offer_ended`.
+    OfferRole,
 }
 
 struct Session {
     epoch: BrokerEpoch,
     /// Time of the last heartbeat, or of the last restart of the clocks.
     heard: Instant,
+    has_sent_heartbeat: bool,
     /// The first of the latest heartbeats that all came while the broker was not reached.
     unreached_since: Option<Instant>,
     /// The stream of the last heartbeat, until that stream is lost.
@@ -117,11 +133,15 @@ pub struct Liveness {
     active: bool,
     last_tick: Option<Instant>,
     sessions: BTreeMap<BrokerId, Session>,
+    became_controller_at: Option<Instant>,
+    offered_at: Option<Instant>,
+    is_offering: bool,
 }
 
 impl Liveness {
     pub fn new(me: BrokerId, timing: Timing) -> Liveness {
-        Liveness { me, timing, active: false, last_tick: None, sessions: BTreeMap::new() }
+        let (active, last_tick, sessions, became_controller_at, offered_at, is_offering) = Default::default();
+        Liveness { me, timing, active, last_tick, sessions, became_controller_at, offered_at, is_offering }
     }
 
     pub fn is_active(&self) -> bool {
@@ -132,9 +152,9 @@ impl Liveness {
     /// `previous` is the controller before this one. The quorum found it gone, so silence counts against it as after a
     /// lost connection.
     pub fn became_controller(&mut self, now: Instant, image: &Image, previous: Option<BrokerId>) -> Vec<Effect> {
-        self.active = true;
-        self.last_tick = Some(now);
-        self.sessions.clear();
+        let began = Some(now);
+        *self =
+            Liveness { active: true, last_tick: began, became_controller_at: began, ..Self::new(self.me, self.timing) };
         let mut effects = Vec::new();
         for (id, broker) in image.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let mut session = Session::new(broker.epoch, now);
@@ -167,7 +187,7 @@ impl Liveness {
         }
         let propose_again = self.timing.propose_again;
         let session = self.session(beat.broker, broker, now);
-        session.heard = now;
+        (session.heard, session.has_sent_heartbeat) = (now, true);
         session.unreached_since = session.unreached_since.or(Some(now)).filter(|_| !beat.is_reached);
         session.connection = Some(beat.connection);
         session.dial = None;
@@ -181,7 +201,8 @@ impl Liveness {
     }
 
     /// Handles the end of a heartbeat stream, with or without an error. The broker may still be alive, so this dials it
-    /// once, at the address that the stream came from.
+    /// once. The name of a dead container no longer resolves, so the stream's source stands in for a name. An advertised
+    /// IP address is better, because the broker may call from an address at which it does not listen.
     pub fn connection_lost(
         &mut self,
         now: Instant,
@@ -202,8 +223,8 @@ impl Liveness {
         }
         session.dial = Some(Dial { silence_counts: true });
         let endpoint = &broker.registration.cluster_endpoint;
-        let target = match peer {
-            Some(peer) => probe::Target::Address(SocketAddr::new(peer.ip(), endpoint.port)),
+        let target = match endpoint.host.parse().ok().or(peer.map(|peer| peer.ip())) {
+            Some(ip) => probe::Target::Address(SocketAddr::new(ip, endpoint.port)),
             None => probe::Target::Name(host_and_port(&endpoint.host, endpoint.port)),
         };
         vec![Effect::Dial { broker: id, epoch, target }]
@@ -224,6 +245,7 @@ impl Liveness {
         // not repeated.
         let is_cut_off = quorum_ack_age.is_none_or(|age| age > CUT_OFF_AFTER);
         let Some(broker) = self.registered(image, id, epoch) else { return Vec::new() };
+        let (quiet, lacks_most) = (self.timing.quiet(), self.lacks_most(now, image, self.timing.quiet()));
         let session = self.session(id, broker, now);
         let Some(dial) = session.dial.take() else { return Vec::new() };
         let gone = match outcome {
@@ -239,13 +261,24 @@ impl Liveness {
             // An unfence may be in progress. If it is applied, the next tick fences the broker again.
             return Vec::new();
         }
+        if lacks_most && now >= session.heard + quiet {
+            // The broker may have closed its stream because it missed this node. The next tick decides.
+            return Vec::new();
+        }
         session.fence_proposed = Some(now);
         vec![Effect::Fence { brokers: vec![(id, epoch)], reason: FenceReason::ConnectionLost }]
     }
 
     /// Fences brokers whose session expired. `quorum_ack_age` is the time since a majority last answered this leader;
     /// `None` if none has yet. A leader without a majority must not judge brokers that it cannot hear.
-    pub fn tick(&mut self, now: Instant, image: &Image, quorum_ack_age: Option<Duration>) -> Vec<Effect> {
+    /// `responds` tells whether a broker has responded to a message of Raft within the given time.
+    pub fn tick(
+        &mut self,
+        now: Instant,
+        image: &Image,
+        quorum_ack_age: Option<Duration>,
+        responds: impl Fn(BrokerId, Duration) -> bool,
+    ) -> Vec<Effect> {
         if !self.active {
             return Vec::new();
         }
@@ -258,13 +291,33 @@ impl Liveness {
             self.sessions.values_mut().for_each(|session| (session.heard, session.unreached_since) = (now, None));
             return Vec::new();
         }
-        let (mut expired, mut gone, reaches_most) = (Vec::new(), Vec::new(), self.reaches_most(image));
-        for (id, session) in &mut self.sessions {
-            let unfenced = image.brokers.get(id).is_some_and(|b| !b.fenced);
-            let silent = now.saturating_duration_since(session.heard) >= self.timing.session;
+        let reaches_most = self.reaches_most(image);
+        let (me, timing) = (self.me, self.timing);
+        let is_due = |id: &BrokerId, session: &Session| {
+            let silent = now.saturating_duration_since(session.heard) >= timing.session;
             let unreached = session.unreached_since.is_some_and(|since| now >= since + UNREACHED_MAX);
-            let to_fence = unfenced && (session.gone || silent || (unreached && reaches_most));
-            if to_fence && due(session.fence_proposed, now, self.timing.propose_again) {
+            image.is_alive(*id) && (session.gone || silent || (unreached && reaches_most))
+        };
+        let silence = if self.sessions.iter().any(|(id, it)| is_due(id, it)) { timing.quiet() } else { timing.session };
+        if self.is_offering {
+            return Vec::new();
+        }
+        if due(self.offered_at, now, OFFER_EVERY) && self.lacks_most(now, image, silence) {
+            (self.offered_at, self.is_offering) = (Some(now), true);
+            return vec![Effect::OfferRole];
+        }
+        // The margin keeps a broker that has died from counting, because its last response is as old as its heartbeat.
+        let is_one_way = |id: &BrokerId, session: &Session| {
+            let silence = now.saturating_duration_since(session.heard);
+            let within = silence.saturating_sub(timing.quiet()).min(timing.session);
+            *id != me && silence < ONE_WAY_SESSION && responds(*id, within)
+        };
+        let live = || self.sessions.iter().filter(|(id, _)| image.is_alive(**id));
+        let are_most_one_way = 2 * live().filter(|(id, session)| is_one_way(id, session)).count() > live().count();
+        let (mut expired, mut gone) = (Vec::new(), Vec::new());
+        for (id, session) in &mut self.sessions {
+            let is_spared = are_most_one_way && is_one_way(id, session);
+            if is_due(id, session) && !is_spared && due(session.fence_proposed, now, timing.propose_again) {
                 session.fence_proposed = Some(now);
                 if session.gone { &mut gone } else { &mut expired }.push((*id, session.epoch));
             }
@@ -272,6 +325,21 @@ impl Liveness {
         let fence = |brokers: Vec<_>, reason| (!brokers.is_empty()).then_some(Effect::Fence { brokers, reason });
         let expired = fence(expired, FenceReason::SessionExpired);
         expired.into_iter().chain(fence(gone, FenceReason::ConnectionLost)).collect()
+    }
+
+    /// Notes that no other voter has taken the role over.
+    pub fn offer_ended(&mut self) {
+        self.is_offering = false;
+    }
+
+    /// Whether most registered brokers are silent for this long, or not reached. Then either they are down, or a firewall
+    /// stands between them and this node. Fencing them in that case would leave their partitions without replicas in sync.
+    fn lacks_most(&self, now: Instant, image: &Image, silence: Duration) -> bool {
+        let is_lacking = |id: &&BrokerId| match self.sessions.get(*id).filter(|session| session.has_sent_heartbeat) {
+            Some(session) => session.unreached_since.is_some() || now >= session.heard + silence,
+            None => due(self.became_controller_at, now, OFFER_EVERY),
+        };
+        2 * image.brokers.keys().filter(is_lacking).count() > image.brokers.len()
     }
 
     /// Whether most unfenced brokers are reached. If not, the fault is rather the controller's, and they should serve on.
@@ -329,6 +397,7 @@ impl Session {
         Session {
             epoch,
             heard: now,
+            has_sent_heartbeat: false,
             unreached_since: None,
             connection: None,
             dial: None,

@@ -13,6 +13,8 @@ struct Story {
     /// Time since a majority last answered, as given to `dialed`.
     quorum: Option<Duration>,
     unreached: Vec<i32>,
+    /// The brokers that respond to Raft without sending heartbeats.
+    one_way: Vec<i32>,
 }
 
 impl Story {
@@ -26,6 +28,7 @@ impl Story {
             log: Vec::new(),
             quorum: Some(Duration::ZERO),
             unreached: Vec::new(),
+            one_way: Vec::new(),
         }
     }
 
@@ -52,6 +55,7 @@ impl Story {
                     format!("{ms} fence {} {why}", ids.join(","))
                 }
                 Effect::Unfence { broker, .. } => format!("{ms} unfence {broker}"),
+                Effect::OfferRole => format!("{ms} offer"),
             });
         }
     }
@@ -90,7 +94,8 @@ impl Story {
     }
 
     fn tick(&mut self, quorum: Option<u64>) {
-        let effects = self.liveness.tick(self.at(self.now), &self.image, quorum.map(Duration::from_millis));
+        let responds = |id: BrokerId, within: Duration| self.one_way.contains(&id.0) && !within.is_zero();
+        let effects = self.liveness.tick(self.at(self.now), &self.image, quorum.map(Duration::from_millis), responds);
         self.note(self.now, effects);
     }
 
@@ -151,6 +156,9 @@ fn a_silent_broker_is_fenced_when_its_session_ends() {
 fn a_broker_that_is_heard_but_not_reached_is_fenced_unless_most_are_like_it() {
     let mut story = settled();
     story.unreached = vec![2, 3];
+    story.run(2000, &[1, 2, 3]);
+    story.expect(&["1100 offer"]);
+    story.liveness.offer_ended();
     story.run(9000, &[1, 2, 3]);
     story.expect(&[]);
     story.unreached.clear();
@@ -169,8 +177,49 @@ fn a_broker_that_is_heard_but_not_reached_is_fenced_unless_most_are_like_it() {
 #[test]
 fn two_that_go_silent_together_are_fenced_in_one_command() {
     let mut story = settled();
-    story.run(2500, &[1]);
-    story.expect(&["2500 fence 2,3 session"]);
+    story.run(3000, &[1]);
+    story.expect(&["2500 offer"]);
+    story.liveness.offer_ended();
+    story.run(3050, &[1]);
+    story.expect(&["3050 fence 2,3 session"]);
+}
+
+#[test]
+fn the_role_is_offered_before_the_first_of_most_brokers_is_fenced() {
+    let mut story = settled();
+    story.run(1100, &[1, 2]);
+    story.run(1750, &[1]);
+    story.lost(3, 3);
+    story.dialed(3, probe::Outcome::Refused);
+    story.run(4000, &[1]);
+    story.expect(&["1750 dial 3 at 10.0.0.3:9093", "1800 offer"]);
+}
+
+#[test]
+fn silent_brokers_that_respond_are_spared_for_a_while_if_they_are_most() {
+    let mut story = settled();
+    story.one_way = vec![2, 3];
+    for until in [2500, 12_500, 14_000] {
+        story.run(until, &[1]);
+        story.liveness.offer_ended();
+    }
+    story.expect(&["2500 offer", "12500 offer", "14000 fence 2,3 session"]);
+
+    let mut story = settled();
+    story.one_way = vec![3];
+    story.run(2500, &[1, 2]);
+    story.expect(&["2500 fence 3 session"]);
+}
+
+#[test]
+fn a_controller_that_most_brokers_never_call_offers_its_role_again_and_again() {
+    let mut story = Story::new(&[1, 2, 3]);
+    [2, 3].into_iter().for_each(|id| story.set(id, |broker| broker.fenced = true));
+    story.lead(None);
+    story.run(12_000, &[1]);
+    story.liveness.offer_ended();
+    story.run(20_000, &[1]);
+    story.expect(&["10000 offer", "20000 offer"]);
 }
 
 #[test]
@@ -182,6 +231,14 @@ fn a_reset_and_a_refused_dial_fence_at_once() {
         story.dialed(3, outcome);
         story.expect(&["1000 fence 3 connection"]);
     }
+}
+
+#[test]
+fn an_advertised_ip_address_is_dialed_rather_than_the_source_of_the_stream() {
+    let mut story = settled();
+    story.set(3, |broker| broker.registration.cluster_endpoint.host = "10.1.1.1".into());
+    story.lost(3, 3);
+    story.expect(&["1000 dial 3 at 10.1.1.1:9093"]);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Hands the leadership over when the controller has lost its vote, or it is far slower than the other voters.
+//! Hands the leadership over when the controller has lost its vote, is far slower than the other voters, or misses
+//! the brokers that they reach.
 //!
 //! A leader that became a learner leads on for ever, and voters of release 0.5 lack openraft's leader transfer. A voter
 //! that hears a leader refuses its vote to others, but not once it has campaigned itself. So the remaining voters are
@@ -10,18 +11,25 @@
 //! ```
 
 use super::node::ClusterMember;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use highwater_client::peers;
 use highwater_controller::fitness::Fitness;
 use highwater_ids::{BrokerId, RaftIndex};
 use highwater_metadata::quorum::status::{QuorumMember, QuorumStatus};
 use highwater_metadata::raft::types::RaftNodeId;
 use highwater_metadata::voters::rules::is_reachable;
+use highwater_platform::address::host_and_port;
 use highwater_proto::cluster::CampaignRequest;
 use highwater_wire::grpc_error;
 use std::sync::Arc;
 use std::time::Duration;
 
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(800);
+/// The time that a candidate gives the brokers to respond. The controller fences nobody meanwhile.
+const BROKERS_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time for an election, after voters have agreed to campaign.
+const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// The controller's disk is slow if a flush takes this long, and this many times as long as a write of other voters.
 const SLOW_FLUSH_MIN: Duration = Duration::from_millis(100);
 const SLOW_FACTOR: u32 = 10;
@@ -46,7 +54,11 @@ impl Handover {
         let status = node.quorum.status();
         let (candidates, reason) = self.candidates(&status, node.me, &self.fitness.slow_brokers());
         for candidate in &candidates {
-            ask_to_campaign(node, candidate, status.leadership.term, reason).await;
+            let voter = candidate.node;
+            match ask_to_campaign(node, candidate, status.leadership.term, false).await {
+                Ok(()) => logging::info!(%voter, "asked another voter to lead, because this controller {reason}"),
+                Err(error) => logging::warn!(%voter, error, "cannot hand the leadership to another voter"),
+            }
         }
         !candidates.is_empty()
     }
@@ -75,6 +87,41 @@ impl Handover {
     }
 }
 
+/// Asks the voters that reach most brokers to campaign, and waits for the election. Returns whether any of them agreed.
+pub(crate) async fn offer_role(node: &ClusterMember) -> bool {
+    let (status, mut was_accepted) = (node.quorum.status(), false);
+    for candidate in voters_that_hold(&status, status.committed).into_iter().filter(|it| it.node != node.me) {
+        if ask_to_campaign(node, candidate, status.leadership.term, true).await.is_ok() {
+            logging::warn!(voter = %candidate.node,
+                "asked another voter to lead, because it reaches the brokers that this node misses; look for a firewall");
+            was_accepted = true;
+        }
+    }
+    if was_accepted {
+        let mut leadership = node.quorum.leadership();
+        let _ = tokio::time::timeout(ELECTION_TIME, leadership.wait_for(|now| !now.is_controller)).await;
+    }
+    was_accepted
+}
+
+/// Tells whether most registered brokers respond to this node. It waits for no others, because the candidates must
+/// campaign in quick succession, or the old controller wins again.
+pub(crate) async fn reaches_most_brokers(node: &ClusterMember) -> bool {
+    let image = node.quorum.image();
+    let calls = image.brokers.iter().map(async |(id, broker)| {
+        let endpoint = &broker.registration.cluster_endpoint;
+        let address = host_and_port(&endpoint.host, endpoint.port);
+        let call = peers::describe(node.quorum.connector(), &address, node.cluster.text());
+        matches!(tokio::time::timeout(BROKERS_TIMEOUT, call).await, Ok(Ok(response)) if response.node_id == id.0)
+    });
+    let (mut calls, mut responses) = (FuturesUnordered::from_iter(calls), 0);
+    while 2 * responses <= image.brokers.len() {
+        let Some(responds) = calls.next().await else { return false };
+        responses += usize::from(responds);
+    }
+    true
+}
+
 fn voters_that_hold(status: &QuorumStatus, index: RaftIndex) -> Vec<&QuorumMember> {
     let mut found: Vec<_> =
         status.members.iter().filter(|m| m.voter && is_reachable(m) && m.matched >= Some(index)).collect();
@@ -99,22 +146,19 @@ fn far_faster_majority<'a>(
     if faster.len() > status.members.iter().filter(|m| m.voter).count() / 2 { faster } else { Vec::new() }
 }
 
-async fn ask_to_campaign(node: &ClusterMember, candidate: &QuorumMember, term: u64, reason: &str) {
-    let request = CampaignRequest { cluster_id: node.cluster.text(), term };
+async fn ask_to_campaign(
+    node: &ClusterMember,
+    candidate: &QuorumMember,
+    term: u64,
+    if_reaches_brokers: bool,
+) -> Result<(), String> {
+    let request = CampaignRequest { cluster_id: node.cluster.text(), term, if_reaches_brokers };
     let asked = async {
         let mut client = peers::client(node.quorum.connector(), &candidate.address)?;
         client.campaign(request).await
     };
-    match tokio::time::timeout(CAMPAIGN_TIMEOUT, asked).await {
-        Ok(Ok(_)) => logging::info!(voter = %candidate.node,
-            "asked another voter to lead, because this controller {reason}"),
-        Ok(Err(status)) => {
-            logging::warn!(voter = %candidate.node, error = grpc_error::reason(&status),
-                "cannot hand the leadership to another voter")
-        }
-        Err(_) => logging::warn!(voter = %candidate.node,
-            "cannot hand the leadership to another voter: it does not answer"),
-    }
+    let response = tokio::time::timeout(CAMPAIGN_TIMEOUT, asked).await.map_err(|_| "it does not answer")?;
+    response.map(drop).map_err(|status| grpc_error::reason(&status))
 }
 
 #[cfg(test)]

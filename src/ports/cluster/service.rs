@@ -8,7 +8,7 @@ use super::late_attempts::LateAttempts;
 use super::node::{ClusterMember, parse_uuid};
 use super::sessions::Sessions;
 use super::states::LocalReplicas;
-use super::{delays, disk_space, handicaps, new_address, old_nodes};
+use super::{delays, disk_space, handicaps, handover, new_address, old_nodes};
 use highwater_controller::controller::Controller;
 use highwater_controller::error::ControllerError;
 use highwater_controller::liveness::{self, Verdict};
@@ -221,6 +221,9 @@ impl cluster_server::Cluster for ClusterService {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignAnswer>, Status> {
         let request = request.into_inner();
         self.node.cluster.check(&request.cluster_id)?;
+        if request.if_reaches_brokers && !handover::reaches_most_brokers(&self.node).await {
+            return Err(Status::failed_precondition("this node does not reach most brokers either"));
+        }
         // A delayed request must not depose a newer leader.
         if self.node.leadership().term != request.term {
             return Err(Status::failed_precondition("the request is from an earlier or later term"));
@@ -355,7 +358,7 @@ fn checked_beat(node: &ClusterMember, message: &Heartbeat, connection: u64) -> R
         applied: RaftIndex(message.applied_index),
         ready: message.ready,
         wants_shutdown: message.wants_shutdown,
-        is_reached: node.quorum.is_reached(BrokerId(message.broker_id)),
+        is_reached: node.quorum.is_reached(BrokerId(message.broker_id), liveness::RESPONSE_AGE_MAX),
     })
 }
 

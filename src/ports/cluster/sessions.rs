@@ -1,5 +1,6 @@
 //! The controller's side of broker sessions: one task owns [`Liveness`] and performs its effects.
 
+use super::handover;
 use super::node::ClusterMember;
 use highwater_controller::controller::Controller;
 use highwater_controller::liveness::*;
@@ -9,7 +10,7 @@ use highwater_platform::stop::stopped;
 use highwater_platform::{clock, probe};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// Events that wait for the task. While the queue is full, senders wait.
@@ -18,12 +19,17 @@ const EVENTS_MAX: usize = 1024;
 /// Round trip assumed for a broker that has not answered this controller yet.
 const ROUND_TRIP_UNKNOWN: Duration = Duration::from_millis(150);
 
+/// After a voter has accepted its role, a node keeps the role for this long if it gets it again. The brokers may be at
+/// fault, and the role must not go round in circles.
+const KEEP_ROLE_FOR: Duration = Duration::from_secs(300);
+
 enum Event {
     Beat { beat: Heartbeat, reply: oneshot::Sender<Verdict> },
     Lost { broker: BrokerId, epoch: BrokerEpoch, connection: u64, peer: Option<SocketAddr> },
     Dialed { broker: BrokerId, epoch: BrokerEpoch, outcome: probe::Outcome },
     MayRegister { broker: BrokerId, incarnation: IncarnationId, reply: oneshot::Sender<bool> },
     Answers { broker: BrokerId, reply: oneshot::Sender<bool> },
+    OfferEnded { was_accepted: bool },
 }
 
 /// A handle of the task. Cheap to clone.
@@ -49,6 +55,7 @@ impl Sessions {
             events: sender.downgrade(),
             acting_in: None,
             last_other: None,
+            handed_over_at: None,
         };
         tokio::spawn(task.run(receiver, stop));
         Sessions { events: sender }
@@ -92,6 +99,7 @@ struct SessionTask {
     acting_in: Option<u64>,
     /// The last leader other than this node.
     last_other: Option<BrokerId>,
+    handed_over_at: Option<Instant>,
 }
 
 impl SessionTask {
@@ -117,7 +125,8 @@ impl SessionTask {
                 },
                 _ = tick.tick() => {
                     let age = self.node.quorum.quorum_ack_age();
-                    let effects = self.liveness.tick(clock::now(), &self.node.quorum.image(), age);
+                    let responds = |broker, within| self.node.quorum.is_reached(broker, within);
+                    let effects = self.liveness.tick(clock::now(), &self.node.quorum.image(), age, responds);
                     self.perform(effects);
                 }
             }
@@ -168,6 +177,11 @@ impl SessionTask {
                 let _ = reply.send(self.liveness.answers(now, &image, broker));
                 Vec::new()
             }
+            Event::OfferEnded { was_accepted } => {
+                self.handed_over_at = was_accepted.then_some(now).or(self.handed_over_at);
+                self.liveness.offer_ended();
+                Vec::new()
+            }
         };
         self.perform(effects);
     }
@@ -176,6 +190,7 @@ impl SessionTask {
         for effect in effects {
             match effect {
                 Effect::Dial { broker, epoch, target } => self.dial(broker, epoch, target),
+                Effect::OfferRole => self.offer_role(),
                 Effect::Fence { brokers, reason } => {
                     for (broker, epoch) in &brokers {
                         logging::warn!(%broker, %epoch, ?reason, "fencing");
@@ -201,6 +216,17 @@ impl SessionTask {
                 }
             }
         }
+    }
+
+    fn offer_role(&self) {
+        let (node, events) = (self.node.clone(), self.events.clone());
+        let may_offer = self.handed_over_at.is_none_or(|at| clock::now() >= at + KEEP_ROLE_FOR);
+        tokio::spawn(async move {
+            let was_accepted = may_offer && handover::offer_role(&node).await;
+            if let Some(events) = events.upgrade() {
+                let _ = events.send(Event::OfferEnded { was_accepted }).await;
+            }
+        });
     }
 
     fn dial(&self, broker: BrokerId, epoch: BrokerEpoch, target: probe::Target) {

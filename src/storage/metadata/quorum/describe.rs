@@ -136,9 +136,10 @@ impl Quorum {
         self.core.failover.signs.of(controller)
     }
 
-    /// On the leader: tells whether this node has responded to a message of Raft lately. The leader itself always has.
-    pub fn is_reached(&self, node: BrokerId) -> bool {
-        node == self.core.me.node || self.core.contacts.has_answered(node, clock::now())
+    /// On the leader: tells whether this node has responded to a message of Raft within this time. The leader itself
+    /// always has.
+    pub fn is_reached(&self, node: BrokerId, age_max: Duration) -> bool {
+        node == self.core.me.node || self.core.contacts.has_answered(node, age_max, clock::now())
     }
 
     /// Returns how long a message to this node takes, there and back, if that is known.

@@ -221,7 +221,7 @@ impl Caller {
         if self.newest_level().await? != Some(Level::OLDEST) {
             return Ok(false);
         }
-        let request = CampaignRequest { cluster_id: self.cluster_id(), term };
+        let request = CampaignRequest { cluster_id: self.cluster_id(), term, if_reaches_brokers: false };
         Ok(self.cluster_client()?.campaign(request).await.is_ok())
     }
 

@@ -52,8 +52,6 @@ pub(crate) struct Contacts {
 
 /// A leader that no majority has answered for this long can commit nothing, and says so in its messages.
 pub const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
-/// A member that has not answered for this long takes no metadata.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 
 impl Contacts {
     /// Notes that the peer answered an AppendEntries that was sent at `asked`.
@@ -114,9 +112,9 @@ impl Contacts {
         }
     }
 
-    /// Tells whether a member with this id has answered lately.
-    pub(crate) fn has_answered(&self, node: BrokerId, now: Instant) -> bool {
-        let is_recent = |contact: &Contact| now.saturating_duration_since(contact.heard_at) < ANSWER_AGE_MAX;
+    /// Tells whether a member with this id has answered within this time.
+    pub(crate) fn has_answered(&self, node: BrokerId, age_max: Duration, now: Instant) -> bool {
+        let is_recent = |contact: &Contact| now.saturating_duration_since(contact.heard_at) < age_max;
         let (peers, first) = (self.peers.lock(), RaftNodeId { node, ..RaftNodeId::default() });
         peers.range(first..).take_while(|(peer, _)| peer.node == node).any(|(_, contact)| is_recent(contact))
     }
