@@ -246,8 +246,8 @@ fn a_version_that_cannot_be_stored_holds_up_no_other_and_is_named() {
         ("KAFKA=$HIGHWATER_BOOTSTRAP; other highwater mirror create old --source $KAFKA --topics orders --schemas $SOURCE", named),
         ("~other rest GET /subjects", r#"["indirect","orders-value","user"]"#),
         ("~other highwater mirror status old", "problem: schemas: cannot copy version 1 of 'huge'"),
-        ("!other highwater mirror verify old --wait 1s", "cannot copy version 1 of 'thrift' with the id 4"),
-        ("!other highwater mirror promote old --timeout 1s", "To promote without it"),
+        ("~!other highwater mirror verify old --wait 1s", "cannot copy version 1 of 'thrift' with the id 4"),
+        ("~!other highwater mirror promote old --timeout 1s", "To promote without it"),
     ]);
 }
 
